@@ -82,7 +82,8 @@ pub(crate) enum SettingError {
     OutOfRange { min: i64, max: i64 },
     #[error(
         "argument(s) must be one of the following: volatile-lru, volatile-lfu, volatile-random, \
-         volatile-ttl, volatile-lrm, allkeys-lru, allkeys-lfu, allkeys-random, allkeys-lrm, noeviction"
+         volatile-ttl, volatile-lrm, allkeys-lru, allkeys-lfu, allkeys-random, allkeys-lrm, noeviction, \
+         allkeys-adaptive"
     )]
     Policy,
     #[error("argument(s) must be one of the following: debug, verbose, notice, warning, nothing")]

@@ -324,8 +324,8 @@ declare_settings! {
             flag: Flag {
                 name: "maxmemory-policy", value: "POLICY", section: Section::Memory,
                 help: "Eviction policy when --maxmemory is used up: noeviction (writes are rejected), \
-                       allkeys-lru, allkeys-lfu, allkeys-lrm, allkeys-random, volatile-lru, volatile-lfu, \
-                       volatile-lrm, volatile-random or volatile-ttl",
+                       allkeys-adaptive (recommended for caches), allkeys-lru, allkeys-lfu, allkeys-lrm, \
+                       allkeys-random, volatile-lru, volatile-lfu, volatile-lrm, volatile-random or volatile-ttl",
             },
             config_set: ["maxmemory-policy"],
         },

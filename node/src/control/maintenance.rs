@@ -61,6 +61,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
                 partition.over_limit.notify_one();
             }
             subscribers_of(partition).remove_inactive(now);
+            partition.memory.follow_policy(&mut partition.store.lock());
             if partition.leads() && needs_expiry(partition) {
                 let partition = Arc::clone(partition);
                 core.shared.tasks.spawn(async move {

@@ -22,7 +22,9 @@ use scatterhoard_ring::{Feature, NodeId, ReplicaId};
 use scatterhoard_store::Policy;
 use tokio::time::Instant;
 
-use self::demand::{Demand, EvictRequest, EvictResponse, ROUND_INTERVAL, Shortage};
+use self::demand::{
+    AGING_SCORE_TIMEOUT, Demand, EvictRequest, EvictResponse, ROUND_INTERVAL, Shortage,
+};
 use self::threshold::Sample;
 use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
@@ -124,7 +126,8 @@ impl<'c> Evictor<'c> {
         let (routes, now) = (self.core.routing.load(), Instant::now());
         let partitions: Vec<_> = routes.all_local().collect();
         self.update_replicas(&partitions, excess_bytes);
-        let samples: Vec<_> = partitions.iter().map(|it| self.leader_sample(it, now)).collect();
+        let samples: Vec<_> =
+            partitions.iter().map(|it| self.leader_sample(it, started, now)).collect();
         let awaits_samples =
             !self.is_random() && samples.contains(&None) && now - started < SAMPLE_WAIT_MAX;
         let (demand, may_evict) = if awaits_samples {
@@ -189,12 +192,20 @@ impl<'c> Evictor<'c> {
         matches!(self.policy, Policy::AllKeysRandom | Policy::VolatileRandom)
     }
 
-    fn leader_sample(&self, partition: &Partition, now: Instant) -> Option<Sample> {
+    /// A sample of the leader, for the shortage that has `started` then.
+    fn leader_sample(
+        &self,
+        partition: &Partition,
+        started: Instant,
+        now: Instant,
+    ) -> Option<Sample> {
         if partition.leads() {
             return Some(demand::sample(self.core, partition, self.policy));
         }
         let (at, sample) = self.replicas.get(&partition.replica())?.leader_sample.as_ref()?;
-        (now - *at < SAMPLE_TIMEOUT).then(|| sample.clone())
+        // Its keys would seem warmer than those in the samples of this shortage.
+        let has_aged = self.policy.has_aging_scores() && *at + AGING_SCORE_TIMEOUT < started;
+        (now - *at < SAMPLE_TIMEOUT && !has_aged).then(|| sample.clone())
     }
 
     /// Returns the demand, and true if a partition that is not stalled has keys to evict.

@@ -114,7 +114,7 @@ impl NodeMemory {
         }
     }
 
-    /// Bytes of keys and values of all replicas here.
+    /// Bytes of keys and values of all replicas here, with their histories of evicted keys.
     pub(crate) fn used_bytes(&self) -> u64 {
         self.used_bytes.load(Ordering::Relaxed)
     }
@@ -182,7 +182,8 @@ impl ReplicaMemory {
     pub(crate) fn update(&self, store: &Store) {
         let usage = store.usage();
         let volatile_count = usage.expires_count + usage.negatives_count;
-        update_with_total(&self.used_bytes, &self.memory.used_bytes, store.bytes());
+        let used_bytes = store.bytes() + store.history_bytes();
+        update_with_total(&self.used_bytes, &self.memory.used_bytes, used_bytes);
         update_with_total(
             &self.pending_bytes,
             &self.memory.pending_bytes,
@@ -192,6 +193,12 @@ impl ReplicaMemory {
         let is_reclaiming = u64::from(store.may_reclaim());
         update_with_total(&self.reclaiming_count, &self.memory.reclaiming_count, is_reclaiming);
         self.memory.check_limit();
+    }
+
+    /// As [`Self::update`], after the store has adjusted to the eviction policy of the node.
+    pub(crate) fn follow_policy(&self, store: &mut Store) {
+        store.follow_policy(self.settings().policy());
+        self.update(store);
     }
 
     /// The settings of the node.

@@ -87,7 +87,7 @@ impl PartitionStateMachine {
         if store.may_reclaim() {
             self.sweeper.wake();
         }
-        self.memory.update(store);
+        self.memory.follow_policy(store);
         self.pubsub.notify(self.partition, &store.take_events());
         let changed_keys = store.take_changed_keys();
         if !changed_keys.is_empty() {
@@ -173,7 +173,7 @@ impl StateMachine for PartitionStateMachine {
     fn on_leadership_gained(&self, term: u64) {
         // The previous leader's clock may have been ahead. It may have reported keys as expired without a log
         // entry; these keys must not reappear.
-        let (now, store) = (self.wall.now(), self.store.lock());
+        let (now, mut store) = (self.wall.now(), self.store.lock());
         let now_max = now.plus(self.skew_ms_max);
         let start = if store.may_expire_by(now_max) { now_max } else { now };
         self.clock.start(Instant::now(), start.max(store.stamp()));
@@ -183,6 +183,7 @@ impl StateMachine for PartitionStateMachine {
         if ceiling >= start.max(store.version_time()) {
             self.clock.start(Instant::now(), ceiling.plus(1));
         }
+        store.note_leadership(now);
         drop(store);
         self.listener.leadership_gained(term);
     }

@@ -21,7 +21,6 @@ pub(crate) use scatterhoard_rdb::{put_length, put_string};
 pub use self::convert::{convert, unknown_type};
 use self::limits::{ContentLimits, LimitedSource};
 use crate::collection::rdb::Elements;
-use crate::table::access::Access;
 use crate::table::reader::Reader;
 use crate::table::writer::{NewEntry, Outcome, Writer};
 use crate::types::stream::rdb::{StreamRecords, restored_bytes_max};
@@ -155,7 +154,7 @@ impl Writer<'_> {
         match item {
             Some(mut item) => {
                 item.set_deadline(deadline);
-                item.set_access(Access::restored(self.stamp, access));
+                item.set_access(self.counting.restored(self.stamp, access));
                 self.replace_item(key_slot, item);
             }
             None => self.remove(key_slot),

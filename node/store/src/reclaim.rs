@@ -1,5 +1,7 @@
 //! Reclaims memory: active expiry, eviction, and the deferred freeing of removed items.
 
+pub(crate) mod adaptive;
+pub(crate) mod candidates;
 pub(crate) mod evict;
 pub(crate) mod expire;
 pub(crate) mod garbage;

@@ -16,6 +16,8 @@ use crate::observe::watch::Watches;
 use crate::offload::rehearsal::{Effect, Rehearsed, Scratch};
 use crate::offload::slices::SlicedEntry;
 use crate::operation::key_move::MoveRecords;
+use crate::reclaim::adaptive::Adaptive;
+use crate::reclaim::candidates::BlockCounts;
 use crate::snapshot::{SnapshotCursors, SnapshotInstall};
 use crate::table::bucket::NEVER;
 use crate::table::entry_meta::Tag;
@@ -46,6 +48,9 @@ pub struct Store {
     /// Slot at which the next run of active expiry starts.
     pub(crate) expire_from: usize,
     usage: Usage,
+    pub(crate) block_counts: BlockCounts,
+    /// `None` under other policies. Not part of the replicated state.
+    pub(crate) adaptive: Option<Box<Adaptive>>,
     garbage_bytes: u64,
     pub(crate) value_bytes_max: usize,
     pub(crate) versions: Versions,
@@ -127,6 +132,8 @@ impl Store {
             deadline_min: NEVER,
             expire_from: 0,
             usage: Usage::default(),
+            block_counts: BlockCounts::new(slots.len().into()),
+            adaptive: None,
             garbage_bytes: 0,
             value_bytes_max,
             versions: Versions::default(),
@@ -422,6 +429,7 @@ impl Store {
         let (before, garbage_before) = (table.usage(), table.garbage_bytes() as u64);
         let result = change(table);
         self.usage = self.usage.plus(table.usage()).minus(before);
+        self.block_counts.update(at, before, table.usage());
         self.garbage_bytes = self.garbage_bytes + table.garbage_bytes() as u64 - garbage_before;
         self.deadline_min = self.deadline_min.min(table.deadline_min());
         result
@@ -472,14 +480,15 @@ impl Store {
         let (stamp, settings) = (scope.stamp, (self.seed, self.value_bytes_max));
         let mut events = std::mem::take(&mut self.removals.events);
         // One value, so that each write passes one pointer to its closure.
-        let mut observers = (self.watches.take(), self.awaited.take());
+        let mut observers = (self.watches.take(), self.awaited.take(), self.adaptive.take());
         let (reply, emptied_key) = self.update_slot(at, |table| {
+            let (watches, awaited, adaptive) = &mut observers;
             let on_change = &mut |key: &[u8], hash, change| {
-                let (watches, awaited) = &mut observers;
                 watches.iter_mut().for_each(|it| it.record_change(hash, change));
                 awaited.iter_mut().for_each(|it| it.record_change(key, hash));
             };
             let mut writer = Writer::new(table, settings, scope, &mut events, on_change);
+            writer.record_history(adaptive.as_deref_mut());
             let reply = match writer.events.is_enabled() {
                 true => writer.write_with_events(write, effect),
                 false => writer.write_or_repeat(write, effect),
@@ -490,7 +499,7 @@ impl Store {
             self.removals.add(hash, Removal { time: stamp, cause: RemovalCause::Deleted });
         }
         self.removals.events = events;
-        (self.watches, self.awaited) = observers;
+        (self.watches, self.awaited, self.adaptive) = observers;
         reply
     }
 

@@ -77,8 +77,8 @@ fn check_busy_keys_survive(nodes_count: usize, policy: Policy, seed: u64) {
 
 #[test]
 fn busy_keys_of_small_databases_survive_a_cache_that_fills_one_node() {
-    use Policy::{AllKeysLfu, AllKeysLru, VolatileLfu, VolatileLru, VolatileTtl};
-    for policy in [AllKeysLru, AllKeysLfu, VolatileLru, VolatileLfu, VolatileTtl] {
+    use Policy::{AllKeysAdaptive, AllKeysLfu, AllKeysLru, VolatileLfu, VolatileLru, VolatileTtl};
+    for policy in [AllKeysLru, AllKeysLfu, AllKeysAdaptive, VolatileLru, VolatileLfu, VolatileTtl] {
         check_busy_keys_survive(1, policy, 3200);
     }
 }
@@ -86,6 +86,7 @@ fn busy_keys_of_small_databases_survive_a_cache_that_fills_one_node() {
 #[test]
 fn busy_keys_of_small_databases_survive_a_cache_that_fills_a_cluster() {
     check_busy_keys_survive(3, Policy::AllKeysLru, 3201);
+    check_busy_keys_survive(3, Policy::AllKeysAdaptive, 3202);
 }
 
 #[test]
@@ -129,6 +130,28 @@ fn an_unused_database_is_evicted_before_one_that_is_only_read() {
         wait_below_limit(&mut cluster);
         let counts = [&new, &read, &unused].map(|it| keys_count(&mut cluster, it));
         assert!(matches!(counts, [2000, 1000, 400..1100]), "{nodes_count} nodes: {counts:?}");
+    }
+}
+
+#[test]
+fn keys_that_were_read_outlast_a_scan_of_another_database_with_the_adaptive_policy() {
+    for nodes_count in [1, 3] {
+        let (mut cluster, [scanned, read, _]) = cluster(nodes_count, Policy::AllKeysLru, 3211);
+        for node in 1..=nodes_count {
+            let reply =
+                send(&mut cluster, (node, 0), "CONFIG SET maxmemory-policy allkeys-adaptive");
+            assert_eq!(reply, "OK");
+        }
+        cluster.wait(SECOND);
+        write(&mut cluster, &read, 0..1000, 950);
+        for _ in 0..3 {
+            cluster.wait(SECOND / 10);
+            cluster.send_command_per_key(&read, 0..1000, |key| format!("GET key:{key}"));
+        }
+        assert_eq!(cluster.send_command(&read, "OBJECT FREQ key:0"), "3");
+        write_slowly(&mut cluster, &scanned, 0..8000);
+        wait_below_limit(&mut cluster);
+        assert_eq!(keys_count(&mut cluster, &read), 1000, "{nodes_count} nodes");
     }
 }
 

@@ -187,6 +187,14 @@ fn a_value_that_a_node_does_not_honor_is_logged() {
 }
 
 #[test]
+fn the_adaptive_policy_is_accepted_although_redis_lacks_it() {
+    assert_eq!(
+        config("maxmemory-policy allkeys-adaptive").maxmemory_policy.name(),
+        "allkeys-adaptive"
+    );
+}
+
+#[test]
 fn values_of_redis_8_are_accepted() {
     let text = "maxmemory-policy allkeys-lrm\nmaxmemory-policy volatile-lrm\nnotify-keyspace-events KEocaSTIV\n\
                 slowlog-max-len 1000000\nacllog-max-len 1000000\nuser app +@all -@array";

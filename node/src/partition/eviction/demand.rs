@@ -23,6 +23,9 @@ pub(super) const ROUND_INTERVAL: Duration = Duration::from_millis(20);
 /// A demand applies for this time, so that an entry can evict as soon as a node is full again.
 const DEMAND_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The same for scores that grow with time. After a pause, the busy keys of every partition would exceed an old minimum.
+pub(super) const AGING_SCORE_TIMEOUT: Duration = ROUND_INTERVAL.saturating_mul(5);
+
 /// Writes are delayed for this time after the last request for it.
 const WAIT_TIMEOUT: Duration = ROUND_INTERVAL.saturating_mul(2);
 
@@ -103,7 +106,7 @@ pub(crate) struct Demands {
     by_node: Mutex<BTreeMap<NodeId, ReceivedDemand>>,
     /// Time of the last order for a number of keys, and the [`Store::evicted_count`] that completes it.
     order: Mutex<Option<(Instant, u64)>>,
-    /// Shared by all nodes that ask at about the same time, because a sample visits every slot.
+    /// Shared by all nodes that ask at about the same time.
     sample: Mutex<Option<(Instant, Policy, Sample)>>,
 }
 
@@ -125,8 +128,9 @@ impl Demands {
 
     /// The minimum score that allows the most keys. `None`: no node has sent one yet, or the policy is random.
     pub(crate) fn score_min(&self, policy: Policy) -> Option<u64> {
+        let timeout = if policy.has_aging_scores() { AGING_SCORE_TIMEOUT } else { DEMAND_TIMEOUT };
         let mut by_node = self.by_node.lock();
-        by_node.retain(|_, it| it.policy == policy && it.at.elapsed() < DEMAND_TIMEOUT);
+        by_node.retain(|_, it| it.policy == policy && it.at.elapsed() < timeout);
         // While its writes wait, a partition contributes more than its random part.
         by_node.values().filter_map(|it| it.score_min.or(it.must_wait.then_some(0))).min()
     }

@@ -208,10 +208,10 @@ impl Writer<'_> {
         if self.table.item(at).kind().value_type() != value_type {
             return Err(OpError::WrongType);
         }
-        let Self { seed, stamp, value_bytes_max, limits, .. } = *self;
+        let Self { seed, stamp, value_bytes_max, limits, counting, .. } = *self;
         let (events, mut outcome) = (&mut *self.events, EditOutcome::default());
         let (result, is_empty) = self.table.modify(at, |item| {
-            item.set_access(item.access().touched(stamp, pseudo_random(key_slot.hash.0, stamp)));
+            item.set_access(counting.touched(item.access(), key_slot.hash, stamp));
             let result = edit(&mut Editor {
                 item,
                 seed,

@@ -6,6 +6,7 @@
 use crate::observe::events::RecordedEvents;
 use crate::operation::limits::Limits;
 use crate::store::EntryScope;
+use crate::table::access::Counting;
 use crate::table::item::{Item, ItemParts};
 use crate::table::reader::{Reader, Tables};
 use crate::table::slot_table::SlotTable;
@@ -134,6 +135,7 @@ impl ReplayTable {
             limits: Limits::Raised,
             draws_count: None,
             touches: true,
+            counting: Counting::Frequency,
         }
     }
 

@@ -10,6 +10,7 @@ use scatterhoard_ring::Slot;
 use crate::offload::work::ReadCost;
 use crate::operation::description::ReadDescription;
 use crate::operation::limits::Limits;
+use crate::table::access::Counting;
 use crate::table::item::Item;
 use crate::table::key_hash::KeyHash;
 use crate::table::reader::{Reader, Tables};
@@ -186,6 +187,7 @@ impl DetachedKeys {
             limits: Limits::Raised,
             draws_count,
             touches: true,
+            counting: Counting::Frequency,
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::observe::watch::Change;
 use crate::operation::description::ValueUse;
 use crate::snapshot::encode_item;
 use crate::store::EntryScope;
+use crate::table::access::Counting;
 use crate::table::item::{Item, ItemParts, size_class};
 use crate::table::key_hash::KeyHash;
 use crate::table::reader::{Reader, Tables};
@@ -58,6 +59,7 @@ pub struct Overlay {
     scope: EntryScope,
     seed: u64,
     value_bytes_max: usize,
+    counting: Counting,
 }
 
 impl Overlay {
@@ -90,6 +92,7 @@ impl Overlay {
             scope,
             seed: store.seed,
             value_bytes_max: store.value_bytes_max,
+            counting: store.counting(),
         }
     }
 
@@ -181,6 +184,7 @@ impl Overlay {
             ((self.seed, self.value_bytes_max), &mut RecordedEvents::default());
         let scope = self.scope.of_step(step as u64);
         let mut writer = Writer::new(&mut self.table, settings, scope, events, &mut on_change);
+        writer.counting = self.counting;
         let reply = writer.write(write).expect("images of an overlay are valid");
         self.work_bytes += writer.work_bytes;
         // The removal of a shared tree frees nothing.

@@ -4,6 +4,7 @@ use scatterhoard_ring::Slot;
 
 use crate::collection::tree::Tree;
 use crate::observe::removals::{Removal, RemovalCause};
+use crate::table::access::Counting;
 use crate::table::item::{Item, ValueKind};
 use crate::table::key_hash::KeyHash;
 use crate::{Cursor, Store, Tag, UnixMillis};
@@ -25,12 +26,12 @@ pub struct KeyInfo {
     pub tags_count: usize,
     /// Seconds since the last use.
     pub idle_secs: u64,
-    /// Logarithmic counter of uses, as in `OBJECT FREQ`.
+    /// Counter of uses, as in `OBJECT FREQ`.
     pub frequency: u8,
 }
 
 impl KeyInfo {
-    fn of(item: &Item, now: UnixMillis) -> Self {
+    fn of(item: &Item, counting: Counting, now: UnixMillis) -> Self {
         let (meta, access) = (item.meta(), item.access());
         Self {
             kind: match item.kind() {
@@ -44,7 +45,7 @@ impl KeyInfo {
             soft_deadline: meta.soft_deadline(),
             tags_count: meta.tags().count(),
             idle_secs: access.idle_secs(now),
-            frequency: access.frequency(now),
+            frequency: counting.uses(access, now),
         }
     }
 }
@@ -63,7 +64,7 @@ impl Store {
         let hash = KeyHash::new(key, self.seed);
         let table = &self.slots[self.slot_index(slot).ok_or(None)?];
         match table.find(hash, key) {
-            Some(item) if table.is_live(item, now) => Ok(KeyInfo::of(item, now)),
+            Some(item) if table.is_live(item, now) => Ok(KeyInfo::of(item, self.counting(), now)),
             // Not freed yet.
             Some(item) => Err(match item.expired_at(now) {
                 Some(time) => Some(Removal { time, cause: RemovalCause::Expired }),
@@ -98,6 +99,9 @@ impl Store {
         now: UnixMillis,
         mut each: impl FnMut(&[u8], KeyInfo),
     ) -> Cursor {
-        self.visit(cursor, count, now, |item| each(item.key(), KeyInfo::of(item, now))).0
+        self.visit(cursor, count, now, |item| {
+            each(item.key(), KeyInfo::of(item, self.counting(), now))
+        })
+        .0
     }
 }

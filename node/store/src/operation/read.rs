@@ -158,9 +158,9 @@ impl<'s> Reader<'s> {
             Read::IdleTime { key } => {
                 self.with_item(key, |item| Reply::Int(item.access().idle_secs(self.now) as i64))
             }
-            Read::Frequency { key } => {
-                self.with_item(key, |item| Reply::Int(i64::from(item.access().frequency(self.now))))
-            }
+            Read::Frequency { key } => self.with_item(key, |item| {
+                Reply::Int(self.counting.uses(item.access(), self.now).into())
+            }),
             Read::RefCount { key } => self.with_item(key, |_| Reply::Int(1)),
             Read::MemoryUsage { key } => self.memory_usage(key),
             Read::Collection { key, op } => {

@@ -329,7 +329,8 @@ impl Writer<'_> {
             }
             Write::AddToHyperLogLog { key, elements } => self.add_to_hyperloglog(key, elements),
             Write::MergeHyperLogLogs { to, sources } => self.merge_hyperloglogs(to, sources),
-            Write::Delete { keys } | Write::Evict { keys } => Ok(self.delete(keys)),
+            Write::Delete { keys } => Ok(self.delete(keys)),
+            Write::Evict { keys } => Ok(self.evict(keys)),
             Write::Expire { key, expiry, when } => self.expire(key, *expiry, *when),
             Write::Persist { key } => self.expire(key, Expiry::Clear, ExpireCondition::Always),
             Write::Rename { from, to, only_if_absent } => self.rename(from, to, *only_if_absent),

@@ -1,32 +1,35 @@
-//! Eviction (LRU, LFU, random, TTL): chooses the keys to remove when `maxmemory` is reached. The leader calls
-//! it and logs the result.
+//! Eviction (LRU, LFU, random, TTL, [adaptive](super::adaptive)): chooses the keys to remove when `maxmemory` is reached.
+//! The leader calls it and logs the result.
 //!
-//! A sample of keys gives the score that one key in sixteen reaches; then random buckets are searched for
-//! keys with at least this score. Redis (`evict.c`) samples five keys for each evicted key. The quality is
-//! the same, but each sampled key costs a memory latency, while the latencies for the keys of one bucket
-//! overlap.
+//! It draws a pool of sixteen keys for each victim, and takes those with the highest scores. Redis (`evict.c`) samples
+//! five keys for each evicted key, but each of them costs a memory latency, while those of a pool overlap.
 
-use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, BinaryHeap};
 use std::fmt;
 use std::str::FromStr;
 
 use scatterhoard_ring::Slot;
 
+use super::adaptive::Adaptive;
+use super::candidates::{Candidate, Candidates, Eligible};
 use crate::table::item::Item;
 use crate::table::slot_table::SlotTable;
-use crate::{Store, UnixMillis, Usage};
+use crate::{Store, UnixMillis};
 
-/// Number of keys in a sample. One in `PART_EVICTED` of them has a score that is high enough for eviction.
+/// Number of keys in a sample.
 const SAMPLES_COUNT: usize = 64;
-const PART_EVICTED: usize = 16;
-/// Number of buckets searched per sample.
-const BUCKETS_COUNT: usize = 64;
-/// Maximum number of buckets skipped per call in the search for keys that the policy may evict: a few hundred
-/// microseconds.
-const BUCKETS_SKIPPED_MAX: usize = 1 << 16;
+/// Number of keys in a pool for each victim, and in the smallest pool.
+const POOL_KEYS_PER_VICTIM: usize = 16;
+const POOL_KEYS_MIN: usize = 128;
+/// More victims come from several pools, so that the tables of a pool stay in the processor's caches.
+const POOL_VICTIMS_MAX: usize = 32;
+/// The search ends after this many pools in a row without a victim: nearly all keys are taken, or not cold enough.
+const EMPTY_POOLS_MAX: usize = 4;
+/// Number of items that are loaded ahead of the one that is scored. Large items are aligned to pages, so their headers
+/// compete for the same few lines of the first cache.
+const PREFETCHED_ITEMS: usize = 8;
 
-/// Eviction policy, with the names of Redis.
+/// Eviction policy, with the names of Redis, which lacks [`Policy::AllKeysAdaptive`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Policy {
@@ -51,6 +54,8 @@ pub enum Policy {
     AllKeysLrm,
     /// Evicts the least recently modified keys among those with a deadline.
     VolatileLrm,
+    /// Evicts by recency and frequency, and adapts their balance to the workload.
+    AllKeysAdaptive,
 }
 
 /// Unknown policy name.
@@ -69,6 +74,15 @@ pub struct EvictionSlice {
     pub keys_count_max: usize,
 }
 
+impl EvictionSlice {
+    /// Number of further victims of this size that complete the slice.
+    fn missing_count(self, victims_count: usize, freed_bytes: u64, key_bytes: u64) -> usize {
+        let count_for = |bytes: u64| bytes.saturating_sub(freed_bytes).div_ceil(key_bytes) as usize;
+        let allowed_count = self.keys_count_max.saturating_sub(victims_count);
+        count_for(self.bytes).min(count_for(self.bytes_min).max(allowed_count))
+    }
+}
+
 /// A key to evict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Victim {
@@ -81,7 +95,7 @@ pub struct Victim {
 impl Policy {
     /// All policies. Not for users of the libraries: its type changes with each new one.
     #[doc(hidden)]
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::NoEviction,
         Self::AllKeysLru,
         Self::AllKeysLfu,
@@ -92,9 +106,10 @@ impl Policy {
         Self::VolatileTtl,
         Self::AllKeysLrm,
         Self::VolatileLrm,
+        Self::AllKeysAdaptive,
     ];
 
-    /// The name of the policy in Redis.
+    /// The name of the policy in `maxmemory-policy`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -108,6 +123,7 @@ impl Policy {
             Self::VolatileTtl => "volatile-ttl",
             Self::AllKeysLrm => "allkeys-lrm",
             Self::VolatileLrm => "volatile-lrm",
+            Self::AllKeysAdaptive => "allkeys-adaptive",
         }
     }
 
@@ -119,7 +135,8 @@ impl Policy {
             | Self::AllKeysLru
             | Self::AllKeysLfu
             | Self::AllKeysRandom
-            | Self::AllKeysLrm => false,
+            | Self::AllKeysLrm
+            | Self::AllKeysAdaptive => false,
             Self::VolatileLru
             | Self::VolatileLfu
             | Self::VolatileRandom
@@ -134,19 +151,23 @@ impl Policy {
         matches!(self, Self::AllKeysLrm | Self::VolatileLrm)
     }
 
-    /// Number of items that the policy may evict.
-    const fn candidates_count(self, usage: Usage) -> usize {
-        // Negative entries may be evicted under every policy: they are short-lived by design.
-        usage.negatives_count
-            + if self.is_volatile() { usage.expires_count } else { usage.keys_count }
+    /// Returns true if the score of an unused key grows with time. Only scores of about the same time can be compared then.
+    #[must_use]
+    pub const fn has_aging_scores(self) -> bool {
+        matches!(self, Self::AllKeysAdaptive)
+    }
+
+    const fn eligible(self) -> Eligible {
+        if self.is_volatile() { Eligible::Volatile } else { Eligible::All }
     }
 
     /// Eviction score of an item: the highest score is evicted first. Expired and stale items come before all
     /// others.
     ///
-    /// Nodes compare scores of different partitions and times, so they contain the time of the last use, not the idle
-    /// time. That time has whole seconds, in which a small cache can be replaced completely: frequency breaks its ties.
-    fn score(self, table: &SlotTable, item: &Item, now: UnixMillis) -> u64 {
+    /// Nodes compare scores of different partitions and times, so those of LRU and LFU contain the time of the last use,
+    /// not the idle time. That time has whole seconds, in which a small cache can be replaced completely: frequency breaks
+    /// its ties.
+    fn score(self, adaptive: &Adaptive, table: &SlotTable, item: &Item, now: UnixMillis) -> u64 {
         if !table.is_live(item, now) {
             return u64::MAX;
         }
@@ -159,6 +180,7 @@ impl Policy {
                 age() << 8 | rarity()
             }
             Self::AllKeysLfu | Self::VolatileLfu => rarity() << 55 | age(),
+            Self::AllKeysAdaptive => adaptive.score(access, now),
             Self::VolatileTtl => {
                 item.deadline().map_or(0, |deadline| u64::MAX - 1 - deadline.millis())
             }
@@ -187,7 +209,7 @@ impl Store {
     /// returns uniformly distributed random numbers. Changes nothing: the leader logs [`crate::Write::Evict`]
     /// for the keys.
     ///
-    /// The cost is one access per slot plus a few items per victim, so request many victims at once.
+    /// The cost is a few microseconds, plus a few items per victim.
     #[must_use]
     pub fn select_victims(
         &self,
@@ -211,46 +233,65 @@ impl Store {
         if policy == Policy::NoEviction {
             return Vec::new();
         }
-        let candidates = Candidates::from_store(self, policy);
-        let is_enough = |freed, count| {
-            freed >= slice.bytes || (freed >= slice.bytes_min && count >= slice.keys_count_max)
-        };
-        let (mut victims, mut chosen, mut bytes_freed) = (Vec::new(), BTreeSet::new(), 0);
-        // Stops after too many rounds without a new victim: then all or nearly all candidates are taken.
-        let mut empty_rounds = 0;
-        while victims.len() < candidates.count && empty_rounds < 100 {
-            let scores = candidates.sample_scores(&chosen, random, now);
-            let sampled_min = scores
-                .get(scores.len() - scores.len().div_ceil(PART_EVICTED))
-                .copied()
-                .unwrap_or(0);
-            empty_rounds += 1;
-            for _ in 0..BUCKETS_COUNT {
-                let Some((at, items)) = candidates.random_bucket(random) else { break };
-                for item in items.iter().filter(|item| candidates.is_candidate(item)) {
-                    if is_enough(bytes_freed, victims.len()) {
-                        return victims;
-                    }
-                    let score = policy.score(&self.slots[at], item, now);
-                    if score >= sampled_min.max(score_min) && chosen.insert(item.address()) {
-                        empty_rounds = 0;
-                        bytes_freed += item.bytes() as u64;
-                        victims.push(Victim { slot: self.slot_at(at), key: item.key().to_vec() });
-                    }
-                }
-            }
-            if empty_rounds > 0 && sampled_min < score_min {
+        let candidates = Candidates::new(self, policy.eligible());
+        let key_bytes = self.average_key_bytes().max(1);
+        let (mut victims, mut chosen, mut freed_bytes) = (Vec::new(), BTreeSet::new(), 0);
+        let mut empty_pools = 0;
+        while victims.len() < candidates.count && empty_pools < EMPTY_POOLS_MAX {
+            let wanted =
+                slice.missing_count(victims.len(), freed_bytes, key_bytes).min(POOL_VICTIMS_MAX);
+            if wanted == 0 {
                 break;
+            }
+            let pool_count =
+                (wanted * POOL_KEYS_PER_VICTIM).max(POOL_KEYS_MIN).min(candidates.count);
+            let pool = candidates.pool(pool_count, random);
+            let scores = self.scores(policy, &pool, now).zip(0_usize..);
+            let mut cold: BinaryHeap<_> = scores.filter(|&(score, _)| score >= score_min).collect();
+            // A pool that is too small gives fewer victims, not worse ones.
+            let end = victims.len() + (wanted * pool.len()).div_ceil(pool_count);
+            empty_pools += 1;
+            while victims.len() < end
+                && slice.missing_count(victims.len(), freed_bytes, key_bytes) > 0
+                && let Some((_, index)) = cold.pop()
+            {
+                let (at, item) = pool[index];
+                if chosen.insert(item.address()) {
+                    empty_pools = 0;
+                    freed_bytes += item.bytes() as u64;
+                    victims.push(Victim { slot: self.slot_at(at), key: item.key().to_vec() });
+                }
             }
         }
         victims
     }
 
+    fn scores(
+        &self,
+        policy: Policy,
+        candidates: &[Candidate<'_>],
+        now: UnixMillis,
+    ) -> impl Iterator<Item = u64> {
+        let adaptive = self.adaptive.as_deref().unwrap_or(const { &Adaptive::NEW });
+        let (first, rest) = candidates.split_at(PREFETCHED_ITEMS.min(candidates.len()));
+        first.iter().for_each(|(_, item)| item.prefetch_header());
+        candidates.iter().enumerate().map(move |(index, &(at, item))| {
+            if let Some((_, later)) = rest.get(index) {
+                later.prefetch_header();
+            }
+            policy.score(adaptive, &self.slots[at], item, now)
+        })
+    }
+
+    fn average_key_bytes(&self) -> u64 {
+        self.bytes() / self.usage().entries_count().max(1) as u64
+    }
+
     /// Number of keys that a policy may evict, and their memory if they have the average size.
     #[must_use]
     pub fn evictable(&self, policy: Policy) -> (u64, u64) {
-        let (count, total) = (policy.candidates_count(self.usage()), self.usage().entries_count());
-        (count as u64, self.bytes() / total.max(1) as u64 * count as u64)
+        let count = policy.eligible().count(self.usage()) as u64;
+        (count, self.average_key_bytes() * count)
     }
 
     /// Scores of random keys that a policy may evict, ascending. Keys with the highest scores are evicted first.
@@ -262,81 +303,18 @@ impl Store {
         random: &mut dyn FnMut() -> u64,
         now: UnixMillis,
     ) -> Vec<u64> {
-        if policy == Policy::NoEviction || policy.candidates_count(self.usage()) == 0 {
+        if policy == Policy::NoEviction || policy.eligible().count(self.usage()) == 0 {
             return Vec::new();
         }
-        Candidates::from_store(self, policy).sample_scores(&BTreeSet::new(), random, now)
+        let sample = Candidates::new(self, policy.eligible()).sample(SAMPLES_COUNT, random);
+        let mut scores: Vec<_> = self.scores(policy, &sample, now).collect();
+        scores.sort_unstable();
+        scores
     }
 
     /// Number of keys that were evicted from this store. Not part of the replicated state.
     #[must_use]
     pub fn evicted_count(&self) -> u64 {
         self.removals.evicted_count
-    }
-}
-
-/// The items that a policy may evict.
-struct Candidates<'s> {
-    slots: &'s [SlotTable],
-    /// Cumulative number of candidates, up to and including each slot.
-    sums: Vec<usize>,
-    count: usize,
-    policy: Policy,
-    /// Number of buckets that may still be skipped.
-    buckets_left: Cell<usize>,
-}
-
-impl<'s> Candidates<'s> {
-    fn from_store(store: &'s Store, policy: Policy) -> Self {
-        let mut count = 0;
-        let sums = store.slots.iter().map(|table| {
-            count += policy.candidates_count(table.usage());
-            count
-        });
-        let (sums, buckets_left) = (sums.collect(), Cell::new(BUCKETS_SKIPPED_MAX));
-        Self { sums, slots: &store.slots, count, policy, buckets_left }
-    }
-
-    fn is_candidate(&self, item: &Item) -> bool {
-        !self.policy.is_volatile() || item.is_negative() || item.deadline().is_some()
-    }
-
-    /// Returns a random bucket that contains candidates, and its slot.
-    fn random_bucket(&self, random: &mut dyn FnMut() -> u64) -> Option<(usize, &'s [Item])> {
-        let rank = usize::try_from(random().checked_rem(self.count as u64)?).ok()?;
-        let at = self.sums.partition_point(|&sum| sum <= rank);
-        let table = &self.slots[at];
-        let first = random() as usize % table.buckets_count();
-        let has_negatives = table.usage().negatives_count > 0;
-        let buckets =
-            (first..table.buckets_count()).chain(0..first).map(|bucket| table.bucket(bucket));
-        let mut buckets = buckets.take_while(|_| {
-            self.buckets_left.replace(self.buckets_left.get().saturating_sub(1)) > 0
-        });
-        let items = buckets.find_map(|(items, may_expire)| {
-            let may_have = may_expire || has_negatives || !self.policy.is_volatile();
-            (may_have && items.iter().any(|item| self.is_candidate(item))).then_some(items)
-        });
-        items.map(|items| (at, items))
-    }
-
-    /// Scores of random candidates that are not chosen yet, ascending.
-    fn sample_scores(
-        &self,
-        chosen: &BTreeSet<usize>,
-        random: &mut dyn FnMut() -> u64,
-        now: UnixMillis,
-    ) -> Vec<u64> {
-        let mut scores = Vec::with_capacity(SAMPLES_COUNT);
-        for _ in 0..SAMPLES_COUNT {
-            let Some((at, items)) = self.random_bucket(random) else { break };
-            let first = random() as usize % items.len();
-            let mut rotated = items[first..].iter().chain(&items[..first]);
-            let candidate =
-                rotated.find(|item| self.is_candidate(item) && !chosen.contains(&item.address()));
-            scores.extend(candidate.map(|item| self.policy.score(&self.slots[at], item, now)));
-        }
-        scores.sort_unstable();
-        scores
     }
 }

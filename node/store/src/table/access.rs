@@ -3,12 +3,23 @@
 
 use crate::UnixMillis;
 use crate::log::write_codec::logged;
+use crate::table::key_hash::KeyHash;
 
-/// The second of the last use, modulo 2^24, in the upper bits; a logarithmic counter of uses in the lower 8
-/// bits. This serves LRU and LFU policies at once, so a policy change loses no data. Same as Redis
-/// (`evict.c`).
+/// The second of the last use, modulo 2^24, in the upper bits, and the lower 8 bits as in [`Counting`]. Under both
+/// meanings, a higher number stands for more uses. So a word stays useful after a change of the policy, and in a snapshot
+/// for a node with another policy or of an earlier release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Access(pub(crate) u32);
+
+/// The meaning of the lower 8 bits of an [`Access`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Counting {
+    /// A logarithmic counter of uses. It serves the LRU and LFU policies at once, as in Redis (`evict.c`).
+    Frequency,
+    /// For the adaptive policy: the hits in 3 bits, then the tick of the last use within its second. Uses in the same
+    /// tick are one hit, because they usually serve one request of an application.
+    Hits,
+}
 
 logged! {
     /// Access statistics of a key that `RESTORE` creates.
@@ -29,27 +40,63 @@ const FREQUENCY_LOG_FACTOR: u64 = 10;
 const FREQUENCY_DECAY_SECS: u64 = 60;
 /// 194 days; a longer idle time wraps around, as in Redis.
 const SECS_MASK: u64 = (1 << 24) - 1;
+/// Further hits are not counted. Also the mask of their bits.
+pub(crate) const HITS_MAX: u8 = 7;
+const TICK_BITS: u32 = 5;
+const TICK_MASK: u32 = (1 << TICK_BITS) - 1;
 
-impl Access {
+impl Counting {
     /// Access statistics of a key that is created now.
-    pub(crate) fn fresh(now: UnixMillis) -> Self {
-        Self::from_parts(now, FREQUENCY_INITIAL)
+    pub(crate) fn fresh(self, now: UnixMillis) -> Access {
+        match self {
+            Self::Frequency => Access::fresh(now),
+            Self::Hits => {
+                Access::from_parts(now, (((now.millis() % 1000) << TICK_BITS) / 1000) as u8)
+            }
+        }
     }
 
     /// Access statistics of a key that is restored now. The idle time is limited, so that it does not wrap
     /// around soon.
-    pub(crate) fn restored(now: UnixMillis, access: InitialAccess) -> Self {
-        match access {
-            InitialAccess::IdleSecs(secs) => {
+    pub(crate) fn restored(self, now: UnixMillis, access: InitialAccess) -> Access {
+        match (access, self) {
+            (InitialAccess::IdleSecs(secs), _) => {
                 let idle_ms = secs.min(SECS_MASK / 2) * 1000;
-                Self::fresh(UnixMillis::new(now.millis().saturating_sub(idle_ms)))
+                self.fresh(UnixMillis::new(now.millis().saturating_sub(idle_ms)))
             }
-            InitialAccess::Frequency(frequency) => Self::from_parts(now, frequency),
+            (InitialAccess::Frequency(count), Self::Frequency) => Access::from_parts(now, count),
+            (InitialAccess::Frequency(count), Self::Hits) => self.fresh(now).with_hits(count),
         }
     }
 
+    /// Access statistics after one more use of the key with this hash.
+    #[inline]
+    pub(crate) fn touched(self, access: Access, hash: KeyHash, now: UnixMillis) -> Access {
+        match self {
+            Self::Frequency => access.touched(now, pseudo_random(hash.0, now)),
+            Self::Hits => {
+                let fresh = self.fresh(now);
+                fresh.with_hits(access.hits() + u8::from(access.with_hits(0) != fresh))
+            }
+        }
+    }
+
+    /// The reply of `OBJECT FREQ`.
+    pub(crate) fn uses(self, access: Access, now: UnixMillis) -> u8 {
+        match self {
+            Self::Frequency => access.frequency(now),
+            Self::Hits => access.hits(),
+        }
+    }
+}
+
+impl Access {
+    fn fresh(now: UnixMillis) -> Self {
+        Self::from_parts(now, FREQUENCY_INITIAL)
+    }
+
     /// Access statistics after one more use. `random` is a uniformly distributed random number.
-    pub(crate) fn touched(self, now: UnixMillis, random: u64) -> Self {
+    fn touched(self, now: UnixMillis, random: u64) -> Self {
         let frequency = self.frequency(now);
         let above_fresh = u64::from(frequency.saturating_sub(FREQUENCY_INITIAL));
         let counts = random.is_multiple_of(above_fresh * FREQUENCY_LOG_FACTOR + 1);
@@ -59,6 +106,23 @@ impl Access {
     /// Whole seconds since the last use.
     pub(crate) fn idle_secs(self, now: UnixMillis) -> u64 {
         (now.millis() / 1000).wrapping_sub(u64::from(self.0 >> 8)) & SECS_MASK
+    }
+
+    /// Milliseconds since the last use, with [`Counting::Hits`].
+    pub(crate) fn idle_ms(self, now: UnixMillis) -> u64 {
+        let used_ms = (u64::from(self.0 & TICK_MASK) * 1000) >> TICK_BITS;
+        (self.idle_secs(now) * 1000 + now.millis() % 1000).saturating_sub(used_ms)
+    }
+
+    /// The hits, with [`Counting::Hits`].
+    pub(crate) fn hits(self) -> u8 {
+        self.0 as u8 >> TICK_BITS
+    }
+
+    /// The same time with these hits, or with the maximum.
+    pub(crate) fn with_hits(self, hits: u8) -> Self {
+        let time = self.0 & !(u32::from(HITS_MAX) << TICK_BITS);
+        Self(time | u32::from(hits.min(HITS_MAX)) << TICK_BITS)
     }
 
     /// The current counter of uses, after decay.
@@ -96,6 +160,21 @@ mod tests {
         assert_eq!(access.idle_secs(second(1_700_000_090)), 90);
         let access = access.touched(second(1_700_000_080), 0);
         assert_eq!(access.idle_secs(second(1_700_000_090)), 10);
+    }
+
+    #[test]
+    fn hits_count_once_in_a_tick_and_keep_the_idle_time_of_other_policies() {
+        let at = |ms: u64| UnixMillis::new(1_700_000_000_000 + ms);
+        let mut access = Counting::Hits.fresh(at(500));
+        for (used_ms, hits) in [(500, 0), (531, 0), (532, 1), (540, 1), (1532, 2), (1999, 3)] {
+            access = Counting::Hits.touched(access, KeyHash(0), at(used_ms));
+            assert_eq!(access.hits(), hits, "{used_ms}");
+            assert!((5000..5033).contains(&access.idle_ms(at(used_ms + 5000))), "{used_ms}");
+            assert_eq!(access.idle_secs(at(used_ms + 5000)), 5);
+        }
+        let busiest = Counting::Hits.touched(access.with_hits(HITS_MAX), KeyHash(0), at(3000));
+        assert_eq!((busiest.hits(), busiest.idle_ms(at(3000))), (HITS_MAX, 0));
+        assert_eq!(Counting::Frequency.fresh(at(0)).hits(), 0);
     }
 
     #[test]

@@ -111,6 +111,12 @@ impl Item {
         prefetch_line(self.0.as_ptr().wrapping_add(CACHE_LINE_BYTES));
     }
 
+    /// Starts to load the header into the processor's caches.
+    #[inline]
+    pub(crate) fn prefetch_header(&self) {
+        prefetch_line(self.0.as_ptr());
+    }
+
     pub(crate) fn key(&self) -> &[u8] {
         self.slice(self.key_at(), self.key_len())
     }

@@ -6,7 +6,7 @@ use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::operation::limits::Limits;
 use crate::operation::lookup::Lookup;
-use crate::table::access::pseudo_random;
+use crate::table::access::Counting;
 use crate::table::item::Item;
 use crate::table::key_hash::KeyHash;
 use crate::table::slot_table::SlotTable;
@@ -32,7 +32,12 @@ impl Store {
         let draws_count = Some(&self.draws_count);
         let Self { seed, value_bytes_max, .. } = *self;
         let touches = self.touches.load(Ordering::Relaxed);
-        Reader { tables, seed, now, value_bytes_max, limits: Limits::Raised, draws_count, touches }
+        let (limits, counting) = (Limits::Raised, self.counting());
+        Reader { tables, seed, now, value_bytes_max, limits, draws_count, touches, counting }
+    }
+
+    pub(crate) fn counting(&self) -> Counting {
+        if self.adaptive.is_some() { Counting::Hits } else { Counting::Frequency }
     }
 
     /// Runs reads. If `no_touch` is set, only `TOUCH` records a use of its keys. No other thread may read meanwhile.
@@ -99,6 +104,7 @@ pub(crate) struct Reader<'s> {
     pub(crate) draws_count: Option<&'s AtomicU64>,
     /// False for a client with `CLIENT NO-TOUCH`.
     pub(crate) touches: bool,
+    pub(crate) counting: Counting,
 }
 
 impl<'s> Reader<'s> {
@@ -154,7 +160,7 @@ impl<'s> Reader<'s> {
     #[inline(always)]
     pub(crate) fn touch(&self, item: &Item, hash: KeyHash) {
         if self.touches {
-            item.set_access(item.access().touched(self.now, pseudo_random(hash.0, self.now)));
+            item.set_access(self.counting.touched(item.access(), hash, self.now));
         }
     }
 

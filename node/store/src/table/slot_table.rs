@@ -518,6 +518,11 @@ impl SlotTable {
         self.buckets.len()
     }
 
+    /// Starts to load the memory that [`Self::bucket`] reads into the processor's caches.
+    pub(crate) fn prefetch_bucket(&self, at: usize) {
+        prefetch(&self.buckets[at]);
+    }
+
     pub(crate) fn bucket(&self, at: usize) -> (&[Item], bool) {
         (self.buckets[at].items(), self.buckets[at].deadline_min != NEVER)
     }

@@ -4,8 +4,9 @@ use crate::observe::events::RecordedEvents;
 use crate::observe::watch::Change;
 use crate::offload::rehearsal::Effect;
 use crate::operation::limits::Limits;
+use crate::reclaim::adaptive::Adaptive;
 use crate::store::EntryScope;
-use crate::table::access::{Access, pseudo_random};
+use crate::table::access::{Access, Counting};
 use crate::table::entry_meta::EntryMeta;
 use crate::table::item::{Item, ItemParts, ValueKind};
 use crate::table::key_hash::KeyHash;
@@ -33,6 +34,8 @@ pub(crate) struct Writer<'s> {
     pub(crate) work_bytes: usize,
     /// The key that a write to a collection has removed, if any.
     pub(crate) emptied_key: Option<KeyHash>,
+    pub(crate) counting: Counting,
+    adaptive: Option<&'s mut Adaptive>,
 }
 
 /// A key, its hash, and its position if it exists.
@@ -85,6 +88,16 @@ impl<'s> Writer<'s> {
             events,
             work_bytes: 0,
             emptied_key: None,
+            counting: Counting::Frequency,
+            adaptive: None,
+        }
+    }
+
+    /// Counts hits, and reports evicted and new keys, if the store has the adaptive policy.
+    #[inline]
+    pub(crate) fn record_history(&mut self, adaptive: Option<&'s mut Adaptive>) {
+        if adaptive.is_some() {
+            (self.counting, self.adaptive) = (Counting::Hits, adaptive);
         }
     }
 }
@@ -105,9 +118,18 @@ impl Writer<'_> {
 
     /// Reads the slot without removing expired keys.
     pub(crate) fn reader(&self) -> Reader<'_> {
-        let Self { seed, stamp: now, value_bytes_max, limits, .. } = *self;
+        let Self { seed, stamp: now, value_bytes_max, limits, counting, .. } = *self;
         let tables = Tables::Slot(self.table);
-        Reader { tables, seed, now, value_bytes_max, limits, draws_count: None, touches: true }
+        Reader {
+            tables,
+            seed,
+            now,
+            value_bytes_max,
+            limits,
+            draws_count: None,
+            touches: true,
+            counting,
+        }
     }
 
     /// Looks up a key. Removes it if it is expired or stale.
@@ -184,7 +206,24 @@ impl Writer<'_> {
     pub(crate) fn replace_item(&mut self, key_slot: KeySlot<'_>, item: Item) {
         self.remove(key_slot);
         (self.on_change)(key_slot.key, key_slot.hash, Change::Content);
+        if let Some(hits) = self.adaptive.as_mut().and_then(|it| it.recall(key_slot.hash)) {
+            item.set_access(item.access().with_hits(hits.max(item.access().hits())));
+        }
         self.table.insert(key_slot.hash, item);
+    }
+
+    /// Removes keys like [`Self::delete`].
+    pub(crate) fn evict(&mut self, keys: &[&[u8]]) -> Reply<'static> {
+        if let Some(adaptive) = &mut self.adaptive {
+            for key in keys {
+                let hash = KeyHash::new(key, self.seed);
+                let item = self.table.find(hash, key);
+                if let Some(item) = item.filter(|item| self.table.is_live(item, self.stamp)) {
+                    adaptive.remember(hash, item.access().hits());
+                }
+            }
+        }
+        self.delete(keys)
     }
 
     pub(crate) fn modify(
@@ -206,11 +245,11 @@ impl Writer<'_> {
         at: EntryRef,
         change: impl FnOnce(&mut Item) -> bool,
     ) {
-        let stamp = self.stamp;
+        let Self { stamp, counting, .. } = *self;
         self.table.revoke_lease(key_slot.key);
         let is_changed = self.table.modify(at, |item| {
             let is_changed = change(item);
-            item.set_access(item.access().touched(stamp, pseudo_random(key_slot.hash.0, stamp)));
+            item.set_access(counting.touched(item.access(), key_slot.hash, stamp));
             is_changed
         });
         if is_changed {
@@ -229,7 +268,7 @@ impl Writer<'_> {
     }
 
     pub(crate) fn new_item(&self, key: &[u8], entry: NewEntry<'_>) -> Item {
-        Item::new(entry.parts(key, Access::fresh(self.stamp)))
+        Item::new(entry.parts(key, self.counting.fresh(self.stamp)))
     }
 }
 

@@ -1,11 +1,12 @@
 //! Tests of the choice of keys to evict.
 
+use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{EvictionSlice, Policy, Reply, UnknownPolicy, Victim, Write};
 
 use crate::partition::Partition;
 
 /// Uniformly distributed numbers, the same in each run.
-fn rolls() -> impl FnMut() -> u64 {
+pub(crate) fn rolls() -> impl FnMut() -> u64 {
     let mut state = 1_u64;
     move || {
         state =
@@ -14,13 +15,13 @@ fn rolls() -> impl FnMut() -> u64 {
     }
 }
 
-fn victims(p: &Partition, policy: Policy, bytes: u64) -> Vec<Victim> {
+pub(crate) fn victims(p: &Partition, policy: Policy, bytes: u64) -> Vec<Victim> {
     let slice = EvictionSlice { bytes, bytes_min: bytes, keys_count_max: 0 };
     p.store.select_victims(policy, slice, &mut rolls(), p.now)
 }
 
 /// Percentage of victims whose key starts with this prefix.
-fn share(victims: &[Victim], start: &[u8]) -> usize {
+pub(crate) fn share(victims: &[Victim], start: &[u8]) -> usize {
     assert!(!victims.is_empty());
     victims.iter().filter(|victim| victim.key.starts_with(start)).count() * 100 / victims.len()
 }
@@ -115,4 +116,30 @@ fn a_crowded_slot_gives_most_victims() {
         }
     }
     assert!(share(&victims(&p, Policy::AllKeysRandom, 10_000), b"{tag}") > 85);
+}
+
+#[test]
+fn a_few_keys_with_a_deadline_are_found_in_a_crowded_slot() {
+    let mut p = Partition::new();
+    for number in 0..20_000 {
+        match number % 100 {
+            0 => p.set_until(format!("volatile{number}{{tag}}").as_bytes(), b"v", 9000),
+            _ => p.set(format!("{number}{{tag}}").as_bytes(), b"v"),
+        };
+    }
+    for count in [1, 200] {
+        let slice = EvictionSlice { bytes: u64::MAX, bytes_min: 0, keys_count_max: count };
+        let chosen = p.store.select_victims(Policy::VolatileLru, slice, &mut rolls(), p.now);
+        assert_eq!((chosen.len(), share(&chosen, b"volatile")), (count, 100));
+    }
+}
+
+#[test]
+fn victims_are_the_keys_that_a_flush_of_some_slots_has_left() {
+    let mut p = partition();
+    p.flush(SlotRange::new(100, Slot::COUNT - 7).unwrap());
+    let left = [p.store.keys_count(), p.store.expires_count()];
+    let chosen = [Policy::AllKeysLru, Policy::VolatileLru].map(|it| victims(&p, it, u64::MAX));
+    assert!(left[0] > 0);
+    assert_eq!(chosen.map(|it| it.len()), left);
 }

@@ -1,5 +1,6 @@
 //! Tests of a partition's store through its public API.
 
+mod adaptive;
 mod changed_keys;
 mod collections;
 mod commands;

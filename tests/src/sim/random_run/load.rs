@@ -57,6 +57,7 @@ impl Load {
         match rng.random_range(0..10) {
             // The only policy that refuses writes.
             0..3 if is_full => Self::Full(Policy::NoEviction),
+            3..5 if is_full => Self::Full(Policy::AllKeysAdaptive),
             _ if is_full => Self::Full(policy),
             0..3 => Self::Large,
             3..5 => Self::Expiring,
@@ -66,7 +67,7 @@ impl Load {
 
     /// Returns true if keys without a deadline may be evicted.
     pub(super) const fn evicts_all(self) -> bool {
-        matches!(self, Self::Full(Policy::AllKeysLru | Policy::AllKeysLfu | Policy::AllKeysRandom))
+        matches!(self, Self::Full(policy) if !matches!(policy, Policy::NoEviction) && !policy.is_volatile())
     }
 
     /// Returns true if clients use lists, sets and sorted sets. Other runs send `FLUSHALL`, which is recorded for

@@ -8,6 +8,7 @@ use crate::collection::tree::Tree;
 use crate::observe::events::{EventFilter, KeyEvent, RecordedEvents};
 use crate::observe::watch::Change;
 use crate::store::EntryScope;
+use crate::table::access::Counting;
 use crate::table::item::Item;
 use crate::table::key_hash::KeyHash;
 use crate::table::slot_meta::LoadLease;
@@ -21,6 +22,7 @@ pub(crate) struct Scratch {
     seed: u64,
     value_bytes_max: usize,
     filter: EventFilter,
+    counting: Counting,
 }
 
 /// Everything that [`Writer::write`] has done for one step.
@@ -56,7 +58,13 @@ impl Scratch {
                 table.insert(hash, Item::new(item.parts()));
             }
         }
-        Self { table, seed, value_bytes_max: store.value_bytes_max, filter }
+        Self {
+            table,
+            seed,
+            value_bytes_max: store.value_bytes_max,
+            filter,
+            counting: store.counting(),
+        }
     }
 
     pub(super) fn clear(&mut self) {
@@ -71,7 +79,9 @@ impl Scratch {
     ) -> Result<(), CorruptEntry> {
         let (events, on_change) = (&mut RecordedEvents::default(), &mut |_: &[u8], _, _| {});
         let settings = (self.seed, self.value_bytes_max);
-        Writer::new(&mut self.table, settings, scope, events, on_change).write(write).map(drop)
+        let mut writer = Writer::new(&mut self.table, settings, scope, events, on_change);
+        writer.counting = self.counting;
+        writer.write(write).map(drop)
     }
 
     /// Executes a write, and returns its effect.
@@ -97,6 +107,7 @@ impl Scratch {
         let mut events = RecordedEvents::with_filter(self.filter);
         let settings = (self.seed, self.value_bytes_max);
         let mut writer = Writer::new(&mut self.table, settings, scope, &mut events, on_change);
+        writer.counting = self.counting;
         let (reply, emptied_key) = (writer.write(write)?, writer.emptied_key);
 
         let table = &self.table;
