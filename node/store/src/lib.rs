@@ -59,6 +59,7 @@ pub use operation::reply::{OpError, Reply, reply_bytes};
 pub use operation::restore::{KeyAttributes, RestoredValue};
 pub use operation::scan::{Cursor, Page};
 pub use operation::write::Write;
+pub use reclaim::defrag::{Allocation, DefragCounts, DefragCursor};
 pub use reclaim::evict::{EvictionSlice, Policy, UnknownPolicy, Victim};
 pub use reclaim::expire::ExpireStats;
 pub use snapshot::stored::{StoredCollection, StoredElements, StoredField, StoredKey, StoredValue};

@@ -6,6 +6,7 @@
 //!
 //! Rejected, because searches were not faster: leaves of 320 bytes, 16 children, and a binary search in branches.
 
+mod defrag;
 mod insert;
 mod prefetch;
 mod shared;

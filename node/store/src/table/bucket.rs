@@ -1,6 +1,7 @@
 //! Bucket: a few dozen items whose hashes have the same first bits. A slot grows, is scanned and is sent in
 //! units of buckets.
 
+use crate::reclaim::defrag::Mover;
 use crate::table::item::{Item, prefetch, size_class};
 use crate::table::key_hash::KeyHash;
 
@@ -105,6 +106,12 @@ impl Bucket {
     /// latencies of these reads overlap; between other work, each read would stall (see [`crate::table::prefetch`]).
     pub(crate) fn prefetch(&self) {
         std::hint::black_box(self.items.iter().fold(0, |sum, item| sum ^ item.value_len()));
+    }
+
+    /// Examines the two vectors, but not the items.
+    pub(crate) fn defragment(&mut self, mover: &mut Mover<'_>) {
+        mover.vec(&mut self.tags);
+        mover.vec(&mut self.items);
     }
 
     /// Memory of the two vectors, without the items.

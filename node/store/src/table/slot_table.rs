@@ -5,6 +5,7 @@
 //! the bits in reverse order. It depends only on the key and the seed, so scans and snapshots that continue
 //! from a place remain valid when the slot grows and when the leader changes.
 
+mod defrag;
 mod expire;
 mod log_switch;
 

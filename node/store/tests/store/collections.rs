@@ -19,7 +19,7 @@ const HASH: &[u8] = b"{c}hash";
 const LIST: &[u8] = b"{c}list";
 const SET: &[u8] = b"{c}set";
 const SORTED: &[u8] = b"{c}sorted";
-const KEYS: [&[u8]; 4] = [HASH, LIST, SET, SORTED];
+pub(crate) const KEYS: [&[u8]; 4] = [HASH, LIST, SET, SORTED];
 
 fn partition() -> Partition {
     Partition::of(slots_around(HASH))
@@ -66,7 +66,7 @@ fn additions(names: &[Vec<u8>], score: f64) -> Vec<Write<'_>> {
     ]
 }
 
-fn filled(count: u32) -> Partition {
+pub(crate) fn filled(count: u32) -> Partition {
     let mut p = partition();
     p.write_all(additions(&names(0..count), 0.0));
     p
@@ -85,7 +85,7 @@ fn read_hash(p: &Partition, op: HashRead<'_>) -> Reply<'static> {
 }
 
 /// Applies one of many kinds of changes to a run of elements.
-fn change(p: &mut Partition, (kind, first, count): (u8, u32, u32)) {
+pub(crate) fn change(p: &mut Partition, (kind, first, count): (u8, u32, u32)) {
     let (names, [key, other]) =
         (names(first..first + count), [first, count].map(|it| KEYS[it as usize % 4]));
     let (first, last) = (i64::from(first), i64::from(first + count));

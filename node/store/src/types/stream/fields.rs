@@ -15,6 +15,7 @@ use crate::collection::plain::{plain_bytes, plain_records};
 use crate::collection::records::{RecordBuffer, Records};
 use crate::collection::tree::Tree;
 use crate::log::codec::{put_bytes, put_count};
+use crate::reclaim::defrag::Mover;
 use crate::table::item::size_class;
 
 /// Each new entry is compared with at most this many lists.
@@ -109,6 +110,11 @@ impl SharedNames {
     /// Their memory.
     pub(crate) fn bytes(&self) -> usize {
         size_class(size_of::<Self>() + 2 * size_of::<usize>()) + self.lists_bytes
+    }
+
+    pub(crate) fn defragment(&mut self, mover: &mut Mover<'_>) {
+        mover.vec(&mut self.lists);
+        self.lists.iter_mut().for_each(|list| mover.bytes(&mut list.records));
     }
 
     pub(super) fn is_full(&self) -> bool {
