@@ -1,9 +1,16 @@
-//! The allocator of `hoard`: jemalloc, with size classes in steps of 8 bytes.
+//! The allocator of `hoard`: jemalloc, with size classes in steps of 8 bytes, and its part in defragmentation.
 #![expect(unsafe_code, reason = "the interface of allocators is unsafe")]
 
-use std::alloc::{GlobalAlloc, Layout};
+mod jemalloc;
 
+use std::alloc::{GlobalAlloc, Layout};
+use std::sync::Arc;
+
+use scatterhoard_node::{Allocator, AllocatorUsage};
+use scatterhoard_store::Allocation;
 use tikv_jemallocator::Jemalloc;
+
+use self::jemalloc::{Slabs, Statistics};
 
 #[global_allocator]
 static ALLOCATOR: Aligned = Aligned;
@@ -45,6 +52,31 @@ unsafe impl GlobalAlloc for Aligned {
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
         let mask = layout.align() - 1;
         unsafe { Jemalloc.realloc(pointer, layout.pad_to_align(), (bytes + mask) & !mask) }
+    }
+}
+
+/// The allocator for the defragmentation of a node. `None`: this version of jemalloc does not support it.
+pub(crate) fn for_defragmentation() -> Option<Arc<dyn Allocator>> {
+    Some(Arc::new(Slabs::new()?))
+}
+
+impl Allocator for Slabs {
+    fn usage(&self) -> Option<AllocatorUsage> {
+        Statistics::read().map(|it| AllocatorUsage {
+            allocated_bytes: it.allocated_bytes as u64,
+            active_bytes: it.active_bytes as u64,
+            resident_bytes: it.resident_bytes as u64,
+            wasted_bytes: it.wasted_bytes as u64,
+        })
+    }
+
+    fn should_move(&self, allocation: Allocation<'_>) -> bool {
+        // SAFETY: it is a live allocation of the global allocator, which is jemalloc.
+        unsafe { self.is_in_sparse_slab(allocation.address()) }
+    }
+
+    fn while_moving(&self, work: &mut dyn FnMut()) {
+        self.without_thread_cache(work);
     }
 }
 

@@ -27,7 +27,7 @@ use self::redis_files::RedisFiles;
 use self::supervisor::{PidFile, Systemd};
 use crate::args::NodeArgs;
 use crate::config::settings::Settings;
-use crate::print_text;
+use crate::{allocator, print_text};
 
 /// Interval at which a long start asks systemd for another minute.
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(5);
@@ -134,6 +134,9 @@ async fn serve(
 
 fn add_listeners(node: &Node, settings: &Settings, log: &Log) {
     node.on_log_level(log.level_setter());
+    if let Some(allocator) = allocator::for_defragmentation() {
+        node.defragment_with(allocator);
+    }
     if let Some(source) = settings.user_source.clone() {
         node.on_acl_load(move || source.read());
     }

@@ -40,6 +40,8 @@ pub use config::{
 pub use control::messages::fuzz;
 pub use control::state_file::{StateDir, SystemStateDir};
 pub use node::{Addresses, Environment, Node};
+#[doc(hidden)]
+pub use partition::defrag::{Allocator, AllocatorUsage};
 pub use scatterhoard_cluster::{Secret, SecretError};
 pub use scatterhoard_ring::{ClusterVersion, PartitionCount, PersistenceMode, Sharding, Weight};
 pub use scatterhoard_store::{EventFilter, Policy, UnknownEventClass, UnknownPolicy};

@@ -52,6 +52,7 @@ use crate::invalidation::tracking::Tracking;
 use crate::origin::Origin;
 use crate::partition::context::PartitionContext;
 use crate::partition::copies;
+use crate::partition::defrag::{self, Allocator};
 use crate::partition::eviction;
 use crate::partition::listener::{NewReplica, ReplicaListener};
 use crate::partition::persistence;
@@ -316,6 +317,12 @@ impl Node {
         read: impl Fn() -> Result<Vec<String>, String> + Send + Sync + 'static,
     ) {
         let _first_stays = self.core.shared.users.line_reader.set(Arc::new(read));
+    }
+
+    /// Starts defragmentation with the global allocator of the program. Call it at most once, in the runtime of the node.
+    #[doc(hidden)]
+    pub fn defragment_with(&self, allocator: Arc<dyn Allocator>) {
+        self.core.shared.tasks.spawn(defrag::serve(Arc::clone(&self.core.partitions), allocator));
     }
 
     /// An in-process connection to the port for cluster clients, without a socket. It counts as a client;

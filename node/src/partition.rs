@@ -3,6 +3,7 @@
 pub(crate) mod admission;
 pub(crate) mod context;
 pub(crate) mod copies;
+pub(crate) mod defrag;
 pub(crate) mod draft;
 pub(crate) mod eviction;
 pub(crate) mod job;

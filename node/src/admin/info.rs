@@ -3,6 +3,7 @@
 //! Contains the fields that clients, exporters and dashboards read. Fields of missing features (such as
 //! forks) are 0 if tools expect them, and omitted otherwise.
 
+mod defrag;
 mod persistence;
 
 use std::fmt::Display;
@@ -247,7 +248,7 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("mem_cluster_links", 0);
     lines.put("mem_aof_buffer", memory.queued_bytes);
     lines.put("mem_allocator", "jemalloc");
-    lines.put("active_defrag_running", 0);
+    defrag::put_memory(core, &memory, lines);
     if let Some((partition, bytes)) = largest_partition(core) {
         lines.put("mem_largest_partition", partition.id);
         lines.put("mem_largest_partition_bytes", bytes);
@@ -295,6 +296,7 @@ fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("pubsubshard_channels", pubsub.shard_channels_count);
     lines.put("pubsub_dropped_messages", pubsub.dropped_count);
     lines.put("client_output_buffer_limit_disconnections", pubsub.closed_count);
+    defrag::put_stats(core, lines);
     lines.put("latest_fork_usec", 0);
     let tracked = core.invalidation.tracking.stats();
     lines.put("tracking_total_keys", tracked.keys_count);

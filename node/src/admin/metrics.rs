@@ -82,6 +82,7 @@ pub(crate) fn text(core: &AdminContext) -> String {
         core.partitions.replicas.failed().len(),
     );
     memory(&mut page, core);
+    defragmentation(&mut page, core);
     disk::write(&mut page, core);
     pending_writes(&mut page, core);
     commands(&mut page, core);
@@ -110,6 +111,22 @@ fn cluster(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
         "hoard_partitions_unavailable",
         "Partitions for which this node rejects commands, because it reaches no leader.",
         unavailable_count,
+    );
+}
+
+fn defragmentation(page: &mut MetricsPage, core: &AdminContext) {
+    let status = *core.partitions.defrag.lock();
+    page.gauge(
+        "hoard_memory_fragmented_bytes",
+        "Free memory in pages that are partly in use.",
+        status.usage.unwrap_or_default().wasted_bytes,
+    );
+    let is_running = u8::from(status.cpu_percent > 0);
+    page.gauge("hoard_defrag_running", "1 during a pass of defragmentation.", is_running);
+    page.counter(
+        "hoard_defrag_moved_total",
+        "Allocations that defragmentation has moved.",
+        status.counts.moved_count,
     );
 }
 

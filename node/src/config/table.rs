@@ -541,6 +541,17 @@ declare_settings! {
         /// With a `data_dir`: the files of Redis that saves write, too.
         #[doc(hidden)]
         redis_paths: Option<RedisPaths> = None,
+        /// Enables defragmentation, if the program has called [`Node::defragment_with`](crate::Node::defragment_with).
+        #[doc(hidden)]
+        active_defrag: bool = true => {
+            format: YesNo,
+            flag: Flag {
+                name: "activedefrag", value: "yes|no", section: Section::Memory,
+                help: "yes or no: move keys and values out of sparsely used pages, so that these return to \
+                       the system. It runs only while memory is fragmented",
+            },
+            config_set: ["activedefrag"],
+        },
         /// Order in which the commands of one connection to the any-key port take effect.
         any_key_order: AnyKeyOrder = AnyKeyOrder::Partition => {
             format: OneOf(&[AnyKeyOrder::Partition, AnyKeyOrder::Strict], AnyKeyOrder::name),
@@ -599,6 +610,31 @@ declare_settings! {
         stops_writes_on_save_error: bool = true => {
             format: YesNo,
             config_set: ["stop-writes-on-bgsave-error"],
+        },
+        /// Wasted memory that starts no defragmentation. Redis has 100 MiB, which is more than the data of a small cache.
+        defrag_ignored_bytes: u64 = 16 << 20 => {
+            format: MemoryLimit,
+            config_set: ["active-defrag-ignore-bytes"],
+        },
+        /// Wasted memory, relative to the allocated memory, at which defragmentation starts.
+        defrag_waste_percent_min: u32 = 10 => {
+            format: Count(0..=1000_u32),
+            config_set: ["active-defrag-threshold-lower"],
+        },
+        /// The same, at which it gets `defrag_cpu_percent_max`.
+        defrag_waste_percent_max: u32 = 100 => {
+            format: Count(0..=1000_u32),
+            config_set: ["active-defrag-threshold-upper"],
+        },
+        /// Share of a core for defragmentation at the lower threshold.
+        defrag_cpu_percent_min: u32 = 1 => {
+            format: Count(1..=99_u32),
+            config_set: ["active-defrag-cycle-min"],
+        },
+        /// The same at the upper threshold.
+        defrag_cpu_percent_max: u32 = 25 => {
+            format: Count(1..=99_u32),
+            config_set: ["active-defrag-cycle-max"],
         },
         /// Number of entries that approximate trimming removes together.
         stream_block_entries_count: u64 = Trim::BLOCK_ENTRIES_COUNT_MAX => {

@@ -1,6 +1,7 @@
 //! Memory use of the process.
 
 use crate::control::context::ControlContext;
+use crate::partition::defrag::AllocatorUsage;
 
 /// Memory use of the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,6 +63,16 @@ impl MemoryUsage {
             + self.queued_bytes
             + self.tracking_bytes
             + self.near_bytes
+    }
+
+    /// The last measurement of the allocator. Without one, it is derived from this usage, as in Redis.
+    pub(crate) fn of_allocator(&self, core: &ControlContext) -> AllocatorUsage {
+        core.partitions.defrag.lock().usage.unwrap_or(AllocatorUsage {
+            allocated_bytes: self.used_bytes(),
+            active_bytes: self.resident_bytes,
+            resident_bytes: self.resident_bytes,
+            wasted_bytes: self.resident_bytes.saturating_sub(self.used_bytes()),
+        })
     }
 
     /// Ratio of resident memory to counted memory.

@@ -2,11 +2,13 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use scatterhoard_cluster::View;
 use scatterhoard_replication::MultiRaft;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::partition::defrag::DefragStatus;
 use crate::partition::listener::{NewListener, SlotsListener};
 use crate::partition::memory::NodeMemory;
 use crate::partition::replicas::Replicas;
@@ -24,6 +26,7 @@ pub(crate) struct PartitionContext {
     /// Current gossip state. Empty until the node has a cluster.
     pub(crate) views: watch::Sender<Arc<View>>,
     pub(crate) sweeper: Arc<Sweeper>,
+    pub(crate) defrag: Mutex<DefragStatus>,
     pub(crate) pubsub: Arc<PubSub>,
     /// Memory use of the local replicas.
     pub(crate) memory: Arc<NodeMemory>,
@@ -51,6 +54,7 @@ impl PartitionContext {
             routing: Routing::default(),
             views: watch::Sender::new(Arc::new(View::default())),
             sweeper: Arc::default(),
+            defrag: Mutex::default(),
             groups_closed: CancellationToken::new(),
             new_listener,
             slots_listener,

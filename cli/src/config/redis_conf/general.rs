@@ -17,7 +17,8 @@ const CLIENTS_COUNT_MAX: u64 = 1_000_000;
 pub(super) const DATABASES_COUNT: u64 = 16;
 
 /// Directives whose value a flag takes as it is.
-const FLAGS: [(&str, &str); 9] = [
+const FLAGS: [(&str, &str); 10] = [
+    ("activedefrag", "activedefrag"),
     ("availability-zone", "zone"),
     ("cluster-announce-hostname", "advertise-hostname"),
     ("cluster-preferred-endpoint-type", "preferred-endpoint-type"),
@@ -30,8 +31,13 @@ const FLAGS: [(&str, &str); 9] = [
 ];
 
 /// Directives that only `CONFIG SET` has.
-const RUN_TIME: [&str; 8] = [
+const RUN_TIME: [&str; 13] = [
     "acllog-max-len",
+    "active-defrag-cycle-max",
+    "active-defrag-cycle-min",
+    "active-defrag-ignore-bytes",
+    "active-defrag-threshold-lower",
+    "active-defrag-threshold-upper",
     "busy-reply-threshold",
     "latency-monitor-threshold",
     "slowlog-log-slower-than",

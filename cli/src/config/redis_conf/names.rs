@@ -58,9 +58,7 @@ const UNUSED: &[(&str, &str)] = &[
     ),
     (
         "the node has its own ways to evict, expire and free keys",
-        "active-defrag-cycle-max active-defrag-cycle-min active-defrag-cycle-us active-defrag-ignore-bytes \
-         active-defrag-max-scan-fields active-defrag-threshold-lower active-defrag-threshold-upper \
-         active-expire-effort activedefrag activerehashing jemalloc-bg-thread \
+        "active-defrag-cycle-us active-defrag-max-scan-fields active-expire-effort activerehashing jemalloc-bg-thread \
          lazyexpire-nested-arbitrary-keys lazyfree-lazy-eviction lazyfree-lazy-expire \
          lazyfree-lazy-server-del lazyfree-lazy-user-del lazyfree-lazy-user-flush lfu-decay-time \
          lfu-log-factor maxmemory-eviction-tenacity maxmemory-samples",

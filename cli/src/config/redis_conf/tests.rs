@@ -195,6 +195,18 @@ fn the_adaptive_policy_is_accepted_although_redis_lacks_it() {
 }
 
 #[test]
+fn defragmentation_is_on_unless_the_file_disables_it_and_takes_its_thresholds() {
+    assert!(config("").active_defrag);
+    let config = config("activedefrag no\nactive-defrag-ignore-bytes 20mb");
+    assert!(!config.active_defrag);
+    let threshold = ("active-defrag-ignore-bytes".to_owned(), "20mb".to_owned());
+    assert!(config.initial_settings.contains(&threshold));
+    for text in ["activedefrag maybe", "active-defrag-cycle-max 100", "active-defrag-cycle-min 0"] {
+        assert!(translated(text, &[]).settings.is_err(), "{text}");
+    }
+}
+
+#[test]
 fn values_of_redis_8_are_accepted() {
     let text = "maxmemory-policy allkeys-lrm\nmaxmemory-policy volatile-lrm\nnotify-keyspace-events KEocaSTIV\n\
                 slowlog-max-len 1000000\nacllog-max-len 1000000\nuser app +@all -@array";

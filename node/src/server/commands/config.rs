@@ -154,6 +154,7 @@ impl ConnectionState {
             },
             ConfigCommand::ResetStat => {
                 self.core.shared.stats.reset();
+                self.core.partitions.defrag.lock().reset_counts();
                 reply.ok();
             }
             ConfigCommand::Rewrite => {

@@ -11,6 +11,7 @@ use crate::server::context::ServerContext;
 
 pub(super) fn put_memory_stats(core: &ServerContext, reply: &mut Encoder<'_>) {
     let memory = MemoryUsage::measure(&core.control);
+    let allocator = memory.of_allocator(&core.control);
     let (used, peak) = (memory.used_bytes(), core.shared.stats.memory_peak_bytes());
     let map = core.shared.cluster_map.newest();
     let libraries_bytes = map.map_or(0, |map| map.libraries.sources.iter().map(Vec::len).sum());
@@ -35,11 +36,10 @@ pub(super) fn put_memory_stats(core: &ServerContext, reply: &mut Encoder<'_>) {
         // Not a part of `total.allocated`.
         ("startup.allocated", 0),
         ("cluster.links", 0),
-        // The program chooses the allocator. Redis derives these fields in the same way if it has no statistics.
-        ("allocator.allocated", used),
-        ("allocator.active", memory.resident_bytes),
-        ("allocator.resident", memory.resident_bytes),
-        ("allocator-fragmentation.bytes", memory.resident_bytes.saturating_sub(used)),
+        ("allocator.allocated", allocator.allocated_bytes),
+        ("allocator.active", allocator.active_bytes),
+        ("allocator.resident", allocator.resident_bytes),
+        ("allocator-fragmentation.bytes", allocator.wasted_bytes),
         ("allocator-rss.bytes", 0),
         ("rss-overhead.bytes", 0),
     ];
@@ -48,7 +48,7 @@ pub(super) fn put_memory_stats(core: &ServerContext, reply: &mut Encoder<'_>) {
         ("fragmentation", memory.fragmentation()),
         ("dataset.percentage", percent(memory.data_bytes, used)),
         ("peak.percentage", percent(used, peak)),
-        ("allocator-fragmentation.ratio", memory.fragmentation()),
+        ("allocator-fragmentation.ratio", allocator.fragmentation()),
         ("allocator-rss.ratio", 1.0),
         ("rss-overhead.ratio", 1.0),
     ];
