@@ -13,6 +13,7 @@
 //!
 //! Not simulated: TCP retransmission, and multiple threads.
 
+mod allocator;
 mod appenders;
 mod application;
 mod client;

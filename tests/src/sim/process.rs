@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tracing::info;
 
+use super::allocator::RandomAllocator;
 use super::disk::SimDisk;
 use super::host::ProcessState;
 
@@ -243,11 +244,15 @@ async fn run_node(
     lines: Channels,
 ) -> ProcessState {
     let timeout: Duration = config.leave_timeout;
+    let allocator = config.active_defrag.then(|| RandomAllocator::new(environment.seed));
     let disk = disk.map(|disk| Arc::new(disk) as Arc<dyn Disk>);
     let node = match Node::listen_with_disk(config, environment, Vec::new(), disk).await {
         Ok(node) => node,
         Err(error) => return ProcessState::Refused(error.to_string()),
     };
+    if let Some(allocator) = allocator {
+        node.defragment_with(Arc::new(allocator));
+    }
     if let Err(error) = node.join_or_create().await {
         node.shutdown().await;
         return ProcessState::Refused(error.to_string());

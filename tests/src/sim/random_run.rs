@@ -373,6 +373,9 @@ impl RandomRun {
         let held = transactions.as_ref().map_or(Duration::ZERO, |_| PROPOSER_HOLD_MAX);
         let late = tolerance + held.as_nanos() as u64;
         let mut counts = cluster.counts();
+        for node in 1..=cluster.nodes_count() {
+            counts.add_many("allocations moved", cluster.metric(node, "hoard_defrag_moved_total"));
+        }
         for (name, count) in transactions.iter().flat_map(|it| &it.counters) {
             counts.add_many(name, *count);
         }

@@ -21,6 +21,8 @@ mod client_library;
 #[cfg(feature = "full")]
 mod clients;
 #[cfg(feature = "full")]
+mod defrag;
+#[cfg(feature = "full")]
 mod deprecated;
 mod differential;
 #[cfg(feature = "full")]

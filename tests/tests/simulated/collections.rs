@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
+use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_tests::sim::{Cluster, Connection, Port, Task, getrandom};
 
 use super::databases::{connect, leader_of, send};
@@ -24,7 +25,7 @@ const LARGE_COUNT: usize = 12_000;
 
 /// A cluster of three nodes in which database 1 exists, and the leader of that.
 fn cluster(seed: u64) -> (Cluster, usize) {
-    let mut cluster = Cluster::builder(3).build(seed);
+    let mut cluster = Cluster::builder(3).random_defrag().build(seed);
     assert_eq!(send(&mut cluster, (1, 1), "SET k v"), "OK");
     let leader = leader_of(&mut cluster, 1);
     (cluster, leader)
@@ -188,7 +189,7 @@ fn writes_to_several_slots_have_the_same_effect_on_all_replicas() {
 #[test]
 fn random_runs_lose_no_element_and_leave_equal_replicas() {
     let (from, count) = seeds("COLLECTION_SEEDS", SEEDS_COUNT);
-    run_campaign("collections", from..from + count, &[]);
+    run_campaign("collections", from..from + count, &["long reads during moves"]);
 }
 
 /// The test above and `scripts/mutants` run this in separate processes.
@@ -210,6 +211,7 @@ fn the_run_of_one_seed_passes() {
                 format!("{command}{}", pairs(batch))
             });
         }
+        read_during_moves(&mut cluster, &mut rng, &writer);
         replace_a_replica(&mut cluster, &mut rng, (leader, &writer));
         cluster.wait_converged();
         println!("counts: {}", cluster.counts());
@@ -232,6 +234,30 @@ fn abandon_a_wait(cluster: &mut Cluster, rng: &mut StdRng, round: usize) {
     cluster.wait(MOMENT);
     let later = later.unwrap_or_else(|| block(cluster, second, "BLPOP jobs 3"));
     assert_eq!(cluster.wait_task(&later), format!("[jobs {round}]"), "an element is lost");
+}
+
+/// A long read returns the state at its start, although its list changes, and all replicas move their data.
+fn read_during_moves(cluster: &mut Cluster, rng: &mut StdRng, writer: &Connection) {
+    const READ: &str = "LRANGE {c}list 0 -1";
+    let (leader, expected) = (leader_of(cluster, 1), cluster.send_command(writer, READ));
+    let reader = connect(cluster, leader, 1);
+    cluster.hold_tasks_at(leader, Failpoint::DuringLongWork);
+    let read = cluster.spawn_command(&reader, READ);
+    cluster.wait(MOMENT);
+    let moved = |it: &mut Cluster| it.metric(leader, "hoard_defrag_moved_total");
+    let before = moved(cluster);
+    // The time is limited by the timeout of the reader.
+    for round in 0..40 {
+        let index = rng.random_range(0..LARGE_COUNT);
+        assert_eq!(cluster.send_command(writer, &format!("LSET {{c}}list {index} {round}")), "OK");
+        cluster.wait(MOMENT);
+    }
+    if moved(cluster) > before {
+        cluster.count("long reads during moves");
+    }
+    assert!(!read.is_done());
+    cluster.resume(leader);
+    assert!(cluster.wait_task(&read) == expected, "a long read has seen a later change");
 }
 
 /// Restarts a follower, which gets a snapshot while the collections change.

@@ -30,7 +30,7 @@ const EXTRA_SEEDS_COUNT_MAX: u64 = 140;
 
 /// Names of all planned faults and their expected effects in [`Coverage`]. An event that never occurs was not
 /// tested.
-const PLANNED: [&str; 75] = [
+const PLANNED: [&str; 76] = [
     "Crash",
     "CrashLoop",
     "Kill",
@@ -93,6 +93,7 @@ const PLANNED: [&str; 75] = [
     "replicas dropped",
     "leadership transfers",
     "nodes that became slow",
+    "allocations moved",
     "keys evicted",
     "memory limits that changed",
     "runs with writes refused by the memory limit",

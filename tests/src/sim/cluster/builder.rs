@@ -43,6 +43,7 @@ impl ClusterBuilder {
             partitions: 3,
             replace_after: Duration::from_secs(5),
             leave_timeout: Duration::from_secs(10),
+            active_defrag: false,
             ..Config::default()
         };
         Self { count, clients: 0, config, by_hand: false, pods: false }
@@ -111,6 +112,13 @@ impl ClusterBuilder {
     pub fn maxmemory(mut self, bytes: u64, policy: Policy) -> Self {
         self.config.maxmemory = bytes;
         self.config.maxmemory_policy = policy;
+        self
+    }
+
+    /// Lets each node move random allocations of its stores, about once a second. By default nothing moves.
+    #[must_use]
+    pub fn random_defrag(mut self) -> Self {
+        self.config.active_defrag = true;
         self
     }
 

@@ -348,6 +348,7 @@ impl Plan {
             .replicas_min(self.replicas_min)
             .replace_after(self.replace_after)
             .any_key_order(self.any_key_order)
+            .random_defrag()
             .roles(self.roles)
             .log_bytes_max(self.log_bytes_max);
         if let Load::Full(policy) = self.load {
