@@ -4,6 +4,7 @@ mod collections;
 mod cutover;
 mod failover;
 mod footprint;
+mod fragmentation;
 mod full_cache;
 mod instructions;
 mod large_value;
@@ -44,6 +45,8 @@ pub(crate) enum Part {
     Scaling,
     Threads,
     Memory,
+    Fragmentation,
+    DefragLoad,
     Scripts,
     Collections,
     FullCache,
@@ -59,11 +62,12 @@ pub(crate) enum Part {
 
 impl Part {
     /// Not in a run of all parts: they need more than the servers, or repeat other parts.
-    pub(crate) const UNUSUAL: [Self; 5] = [
+    pub(crate) const UNUSUAL: [Self; 6] = [
         Self::RoundTrips,
         Self::Libraries,
         Self::Instructions,
         Self::LongCommands,
+        Self::DefragLoad,
         Self::Persistence,
     ];
 
@@ -98,6 +102,8 @@ impl Part {
             Self::Scaling => ("Scaling", reshape::scaling),
             Self::Threads => ("Threads", throughput::threads),
             Self::Memory => ("Memory", footprint::memory),
+            Self::Fragmentation => ("Fragmentation", fragmentation::memory),
+            Self::DefragLoad => ("Defragmentation under load", fragmentation::under_load),
             Self::Scripts => ("Scripts", throughput::scripts),
             Self::Collections => ("Collections", collections::run),
             Self::FullCache => ("Full cache", full_cache::run),

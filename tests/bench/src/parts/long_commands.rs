@@ -104,17 +104,21 @@ fn measure(system: &System, probe: &Load, command: &str) -> anyhow::Result<Sampl
     })
 }
 
-/// A connection to database 1 that waits without a timeout, and keeps no replies.
-struct Client(BufReader<TcpStream>);
+/// A connection that waits without a timeout, and keeps no replies.
+pub(super) struct Client(BufReader<TcpStream>);
 
 impl Client {
     fn connect(system: &System) -> anyhow::Result<Self> {
+        Self::of_database(system, 1)
+    }
+
+    pub(super) fn of_database(system: &System, database: u32) -> anyhow::Result<Self> {
         let mut client = Self(BufReader::new(TcpStream::connect(system.any_key_address())?));
-        client.call(&["SELECT 1"]).map(|()| client)
+        client.call(&[format!("SELECT {database}")]).map(|()| client)
     }
 
     /// Sends inline commands, and skips their replies. No value may contain a line break.
-    fn call(&mut self, commands: &[impl AsRef<str>]) -> anyhow::Result<()> {
+    pub(super) fn call(&mut self, commands: &[impl AsRef<str>]) -> anyhow::Result<()> {
         let requests: String = commands.iter().flat_map(|it| [it.as_ref(), "\r\n"]).collect();
         self.0.get_mut().write_all(requests.as_bytes())?;
         let (mut values_count, mut line) = (commands.len(), String::new());

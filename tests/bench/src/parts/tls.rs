@@ -8,6 +8,7 @@ use std::time::Duration;
 use scatterhoard_load::{Command, Load, Session, StopWhen, Topology};
 use tempfile::NamedTempFile;
 
+pub(super) use self::reconnects::sum_of_terms;
 use crate::certificate::Certificate;
 use crate::measure::{Setup, measure_load, measure_load_when_connected};
 use crate::process::CpuPin;

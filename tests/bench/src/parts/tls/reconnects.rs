@@ -134,7 +134,7 @@ async fn attempt(node: SocketAddr, tls: &ClientTls) -> anyhow::Result<TlsStream<
 }
 
 /// Adds the highest terms of all groups. Each election increments a term, even if the leader stays.
-fn sum_of_terms(metrics: &str) -> anyhow::Result<f64> {
+pub(crate) fn sum_of_terms(metrics: &str) -> anyhow::Result<f64> {
     let mut terms = BTreeMap::<&str, f64>::new();
     for line in metrics.lines().filter(|line| line.starts_with("hoard_partition_term{")) {
         let (group, term) = line.rsplit_once(' ').context("invalid metrics")?;
