@@ -36,6 +36,8 @@ pub use log::receipts::{Receipt, RecordedReplies, RecordedReply, RequestId};
 pub use log::time::UnixMillis;
 pub use observe::awaited::{Awaited, Supply};
 pub use observe::events::{EventFilter, KeyEvent, UnknownEventClass};
+pub use observe::hit_ratio::sampler::SharedEstimator;
+pub use observe::hit_ratio::{HitCurve, HitEstimator, MEMORY_FACTORS, ReadCounts};
 pub use observe::removals::{Removal, RemovalCause};
 pub use observe::watch::Watch;
 pub use offload::detached::{DetachedKeys, MeasuredReply, SHORT_READ_ELEMENTS_MAX};

@@ -11,6 +11,7 @@ use crate::log::receipts::Receipts;
 use crate::log::undecided::Undecided;
 use crate::log::version::Versions;
 use crate::observe::awaited::AwaitedKeys;
+use crate::observe::hit_ratio::sampler::Sampler;
 use crate::observe::removals::{Removal, RemovalCause, Removals};
 use crate::observe::watch::Watches;
 use crate::offload::rehearsal::{Effect, Rehearsed, Scratch};
@@ -65,6 +66,8 @@ pub struct Store {
     pub(crate) watches: Option<Box<Watches>>,
     /// `None` while no client is blocked.
     pub(crate) awaited: Option<Box<AwaitedKeys>>,
+    /// See [`Self::start_sampling`].
+    pub(crate) sampler: Option<Box<Sampler>>,
     /// Number of reads that have made random choices. Not part of the replicated state.
     pub(crate) draws_count: AtomicU64,
     /// False during [`Self::untouched_if`].
@@ -144,6 +147,7 @@ impl Store {
             undecided: None,
             watches: None,
             awaited: None,
+            sampler: None,
             draws_count: AtomicU64::new(0),
             touches: AtomicBool::new(true),
             revision: 0,
@@ -481,7 +485,7 @@ impl Store {
         let mut events = std::mem::take(&mut self.removals.events);
         // One value, so that each write passes one pointer to its closure.
         let mut observers = (self.watches.take(), self.awaited.take(), self.adaptive.take());
-        let (reply, emptied_key) = self.update_slot(at, |table| {
+        let (reply, emptied_key, hash_min) = self.update_slot(at, |table| {
             let (watches, awaited, adaptive) = &mut observers;
             let on_change = &mut |key: &[u8], hash, change| {
                 watches.iter_mut().for_each(|it| it.record_change(hash, change));
@@ -493,8 +497,9 @@ impl Store {
                 true => writer.write_with_events(write, effect),
                 false => writer.write_or_repeat(write, effect),
             };
-            (reply, writer.emptied_key)
+            (reply, writer.emptied_key, writer.hash_min)
         });
+        self.sample_write(at, write, hash_min);
         if let Some(hash) = emptied_key {
             self.removals.add(hash, Removal { time: stamp, cause: RemovalCause::Deleted });
         }
@@ -505,6 +510,11 @@ impl Store {
 
     /// Records the keys that this step has removed.
     fn record_removals(&mut self, time: UnixMillis, step: &LoggedStep<'_>, reply: &Reply<'_>) {
+        if let Some(sampler) = &self.sampler
+            && !matches!(step, LoggedStep::Write(_))
+        {
+            sampler.sample_bulk_step(step);
+        }
         match step {
             LoggedStep::Write(step) => self.record_removed_keys(time, &step.write, reply),
             LoggedStep::Flush { slots } => self.removals.add_bulk(*slots, None, time),

@@ -136,6 +136,7 @@ impl ReplayTable {
             draws_count: None,
             touches: true,
             counting: Counting::Frequency,
+            sampler: None,
         }
     }
 

@@ -188,6 +188,7 @@ impl DetachedKeys {
             draws_count,
             touches: true,
             counting: Counting::Frequency,
+            sampler: None,
         }
     }
 }

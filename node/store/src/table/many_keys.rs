@@ -43,6 +43,7 @@ impl<'s> Reader<'s> {
     pub(crate) fn values(&self, keys: &[&[u8]]) -> Reply<'s> {
         let mut values = Vec::with_capacity(keys.len());
         self.find_each(keys, |item, hash| {
+            self.count_read(keys[values.len()], hash, item);
             let item = item.inspect(|item| self.touch(item, hash));
             let value = item.filter(|item| item.kind().is_string()).map(Item::value);
             // For the encoding of the reply: the end of a value may be beyond the lines that are loaded.
@@ -69,6 +70,7 @@ impl<'s> Reader<'s> {
         let reader = Self { touches: true, ..*self };
         let mut count = 0_usize;
         self.find_each_live(keys, |item, hash| {
+            self.sample_touch(hash);
             if let Some(item) = item {
                 reader.touch(item, hash);
                 count += usize::from(!item.is_negative());

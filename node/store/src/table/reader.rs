@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use scatterhoard_ring::{Slot, SlotRange};
 
+use crate::observe::hit_ratio::sampler::Sampler;
 use crate::operation::limits::Limits;
 use crate::operation::lookup::Lookup;
 use crate::table::access::Counting;
@@ -33,7 +34,7 @@ impl Store {
         let Self { seed, value_bytes_max, .. } = *self;
         let touches = self.touches.load(Ordering::Relaxed);
         let (limits, counting) = (Limits::Raised, self.counting());
-        Reader { tables, seed, now, value_bytes_max, limits, draws_count, touches, counting }
+        Reader { tables, seed, now, value_bytes_max, limits, draws_count, touches, counting, sampler: self.sampler.as_deref() }
     }
 
     pub(crate) fn counting(&self) -> Counting {
@@ -60,7 +61,7 @@ impl Store {
     #[must_use]
     pub fn lookup(&self, slot: Slot, key: &[u8], now: UnixMillis) -> Lookup<'_> {
         let table = self.slot_table(slot);
-        self.reader(Tables::Slot(table), now).touch_entry(key);
+        self.reader(Tables::Slot(table), now).uncounted().touch_entry(key);
         let at = table.locate(KeyHash::new(key, self.seed), key);
         table.lookup(at, key, now)
     }
@@ -105,6 +106,8 @@ pub(crate) struct Reader<'s> {
     /// False for a client with `CLIENT NO-TOUCH`.
     pub(crate) touches: bool,
     pub(crate) counting: Counting,
+    /// `None`: reads do not count for the hit ratio.
+    pub(crate) sampler: Option<&'s Sampler>,
 }
 
 impl<'s> Reader<'s> {
@@ -148,12 +151,14 @@ impl<'s> Reader<'s> {
     pub(crate) fn find_and_touch(&self, key: &[u8]) -> Option<&'s Item> {
         let hash = KeyHash::new(key, self.seed);
         let table = self.table(key);
-        let item = table.find(hash, key)?;
-        if !table.is_visible(item, self.now) {
-            return None;
-        }
-        self.touch(item, hash);
-        Some(item)
+        let found = table.find(hash, key).filter(|item| table.is_visible(item, self.now));
+        self.count_read(key, hash, found);
+        self.touch(found?, hash);
+        found
+    }
+
+    fn uncounted(&self) -> Self {
+        Self { sampler: None, ..*self }
     }
 
     /// Records a use of an item, unless the client has `CLIENT NO-TOUCH`.
@@ -173,9 +178,14 @@ impl<'s> Reader<'s> {
     }
 
     pub(crate) fn lookup(&self, key: &[u8], mode: LookupMode) -> Reply<'s> {
-        self.touch_entry(key);
-        let table = self.table(key);
-        let at = table.locate(KeyHash::new(key, self.seed), key);
+        self.uncounted().touch_entry(key);
+        let (table, hash) = (self.table(key), KeyHash::new(key, self.seed));
+        let at = table.locate(hash, key);
+        // A negative entry is a hit. A wait follows a miss that was counted.
+        if mode != LookupMode::Wait {
+            let found = at.map(|at| table.item(at)).filter(|item| table.is_live(item, self.now));
+            self.count_read(key, hash, found);
+        }
         let reply = |mode| table.lookup(at, key, self.now).reply(mode);
         let missed = || Lookup::Missing.reply(LookupMode::Peek);
         reply(mode).or_else(missed).expect("the mode Peek always has a reply")

@@ -36,6 +36,8 @@ pub(crate) struct Writer<'s> {
     pub(crate) emptied_key: Option<KeyHash>,
     pub(crate) counting: Counting,
     adaptive: Option<&'s mut Adaptive>,
+    /// The lowest hash of the keys that were looked up. It shows if one of them is [sampled](crate::observe::hit_ratio).
+    pub(crate) hash_min: KeyHash,
 }
 
 /// A key, its hash, and its position if it exists.
@@ -88,6 +90,7 @@ impl<'s> Writer<'s> {
             events,
             work_bytes: 0,
             emptied_key: None,
+            hash_min: KeyHash(u64::MAX),
             counting: Counting::Frequency,
             adaptive: None,
         }
@@ -129,12 +132,14 @@ impl Writer<'_> {
             draws_count: None,
             touches: true,
             counting,
+            sampler: None,
         }
     }
 
     /// Looks up a key. Removes it if it is expired or stale.
     pub(crate) fn find_key<'k>(&mut self, key: &'k [u8]) -> KeySlot<'k> {
         let hash = KeyHash::new(key, self.seed);
+        self.hash_min.0 = self.hash_min.0.min(hash.0);
         let at = self.table.locate(hash, key);
         let live = at.filter(|&at| self.table.is_live(self.table.item(at), self.stamp));
         if let (Some(obsolete), None) = (at, live) {

@@ -11,6 +11,7 @@ mod entries;
 mod eviction;
 mod filters;
 mod geo;
+mod hit_ratio;
 mod lex;
 mod load_model;
 mod loads;
