@@ -2,6 +2,7 @@
 
 pub(crate) mod balancing;
 mod follow;
+mod hit_ratio;
 pub(crate) mod moves;
 pub(crate) mod persistence;
 pub(crate) mod queues;

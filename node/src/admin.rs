@@ -10,6 +10,7 @@ pub(crate) mod events;
 #[cfg(test)]
 mod fixture;
 mod history;
+mod hit_ratio;
 pub(crate) mod http;
 pub(crate) mod info;
 pub(crate) mod inspect;

@@ -6,6 +6,7 @@ pub(crate) mod copies;
 pub(crate) mod defrag;
 pub(crate) mod draft;
 pub(crate) mod eviction;
+pub(crate) mod hit_ratio;
 pub(crate) mod job;
 pub(crate) mod key_move;
 pub(crate) mod listener;

@@ -6,12 +6,12 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use scatterhoard_api::{
-    ClusterStatus, DataFolder, FailedReplica, LaggingFollower, Level, LostGroup, Member,
-    MemberState, Partition, Status,
+    ClusterStatus, DataFolder, FailedReplica, HitRatioEstimate, LaggingFollower, Level, LostGroup,
+    Member, MemberState, Partition, Status,
 };
 
 use crate::admin;
-use crate::admin::{balancing, moves, persistence, replicas};
+use crate::admin::{balancing, hit_ratio, moves, persistence, replicas};
 use crate::args::StatusArgs;
 use crate::output::numbers::format_share;
 use crate::output::terminal;
@@ -50,7 +50,8 @@ fn parse(response: &str) -> anyhow::Result<Overview> {
         return Err(not_member(&not_ready));
     };
     cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
-    Ok(Overview { id, name, cluster, data_folders })
+    let hit_ratios = cluster.hit_ratio_estimate.take().into_iter().collect();
+    Ok(Overview { id, name, cluster, data_folders, hit_ratios })
 }
 
 /// The error for a node that is not a member, from its reasons.
@@ -69,11 +70,13 @@ struct Overview {
     name: String,
     cluster: ClusterStatus,
     data_folders: Vec<DataFolder>,
+    /// Of this node and the other leaders.
+    hit_ratios: Vec<HitRatioEstimate>,
 }
 
 impl Overview {
-    /// Queries the other leaders for their partitions: a replica on the first node may be missing or incomplete. Also
-    /// queries the controller leader if a partition has no leader.
+    /// Queries the other leaders for their partitions and hit ratios: a replica on the first node may be missing or
+    /// incomplete. Also queries the controller leader if a partition has no leader.
     fn query_leaders(&mut self, query: impl Fn(&str) -> Option<Self>) {
         let needs_leader = |partition: &&Partition| {
             partition.keys.is_none() || partition.leader.as_ref() != Some(&self.name)
@@ -90,6 +93,9 @@ impl Overview {
         let alive = self.cluster.members.iter().filter(|member| member.alive);
         let queried = alive.filter(|member| leaders.contains(member.name.as_str()));
         for response in queried.filter_map(|member| query(&member.http)).collect::<Vec<_>>() {
+            if response.name != self.name {
+                self.hit_ratios.extend(response.hit_ratios);
+            }
             if self.cluster.lost_groups.is_empty() {
                 self.cluster.lost_groups = response.cluster.lost_groups;
             }
@@ -127,6 +133,7 @@ impl Overview {
         page.extend(self.cluster.partitioning.as_ref().map(balancing::describe));
         page.extend(self.cluster.replication.as_ref().map(replicas::describe));
         page.extend(self.cluster.persistence.as_ref().map(persistence::describe));
+        page.extend(hit_ratio::describe(&self.hit_ratios));
         page.push('\n');
         page += &self.render_members();
         page += &persistence::table(&self.data_folders);

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
+use crate::admin::hit_ratio;
 use crate::admin::replication;
 use crate::admin::status::{self, PartitionReport};
 use crate::clock::WallClock as _;
@@ -153,6 +154,7 @@ fn statistics(core: &AdminContext) -> Statistics {
         operations_per_second: stats.rates().commands,
         hits: stats.hits(),
         misses: stats.misses(),
+        hit_ratio_estimate: hit_ratio::estimate(core),
         evicted_keys: stats.evicted_count(),
         expired_keys: stats.expired_count(),
         errors,

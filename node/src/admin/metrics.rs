@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::admin::balance;
 use crate::admin::context::AdminContext;
+use crate::admin::hit_ratio;
 use crate::admin::partitioning;
 use crate::admin::readiness;
 use crate::admin::status;
@@ -83,6 +84,7 @@ pub(crate) fn text(core: &AdminContext) -> String {
     );
     memory(&mut page, core);
     defragmentation(&mut page, core);
+    estimated_hit_ratio(&mut page, core);
     disk::write(&mut page, core);
     pending_writes(&mut page, core);
     commands(&mut page, core);
@@ -460,6 +462,19 @@ fn near(page: &mut MetricsPage, core: &AdminContext) {
         "hoard_near_readers",
         "Nodes that cache values of partitions that this node leads.",
         readers.unwrap_or(0),
+    );
+}
+
+fn estimated_hit_ratio(page: &mut MetricsPage, core: &AdminContext) {
+    let (name, estimate) = ("hoard_estimated_hit_ratio", hit_ratio::estimate(core));
+    page.family(name, "gauge", "Hit ratio of recent reads with a multiple of maxmemory.");
+    for point in estimate.iter().flat_map(|it| &it.points) {
+        page.labelled(name, &[("memory", &point.memory.to_string())], point.hit_ratio);
+    }
+    page.gauge(
+        "hoard_estimated_reads",
+        "Recent reads for which the hit ratio is estimated.",
+        estimate.map_or(0, |it| it.reads),
     );
 }
 

@@ -1,4 +1,4 @@
-//! Monitoring task: observes the cluster and this node, for readiness, events and history.
+//! Monitoring task: observes the cluster and this node, for readiness, events, history and the estimate of the hit ratio.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,7 @@ use crate::admin::startup;
 use crate::admin::status;
 use crate::clock::WallClock as _;
 use crate::control::health;
+use crate::partition::hit_ratio;
 
 /// Interval between two observations.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
@@ -24,6 +25,7 @@ pub(crate) async fn serve(core: Arc<AdminContext>) {
         if let Some(map) = core.member_map() {
             readiness::observe(&core, &map);
             startup::observe(&core);
+            hit_ratio::update(&core.partitions, &map);
             core.events.observe(observe(&core, &map), wall);
             core.events.observe_summary(&status::summary(&core, &map), wall);
         }

@@ -19,6 +19,7 @@ pub(crate) use self::completeness::{has_quorum, not_ready, too_few_members};
 use crate::admin::availability::Availability;
 use crate::admin::balance;
 use crate::admin::context::AdminContext;
+use crate::admin::hit_ratio;
 use crate::admin::partitioning;
 use crate::admin::persistence;
 use crate::admin::readiness;
@@ -98,6 +99,7 @@ fn cluster_status(
         missing_replicas: Some(facts.missing_replicas),
         tolerated_failures: Some(facts.tolerated_failures),
         replication: Some(replication::status(map)),
+        hit_ratio_estimate: hit_ratio::estimate(core),
         zone_risk: zones::risk(map),
         ready: reasons.is_empty(),
         node_ready: readiness::not_ready(core).is_empty(),

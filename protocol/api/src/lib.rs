@@ -8,6 +8,7 @@
 
 mod backup;
 mod balancing;
+mod hit_ratio;
 mod keys;
 #[cfg(feature = "openapi")]
 pub mod openapi;
@@ -21,6 +22,7 @@ pub use balancing::{
     Change, MemberPreview, Partitioning, Preview, Reshape, Ring, RingMember, RingPartition, Step,
     StepKind, Transfer,
 };
+pub use hit_ratio::{HitRatioEstimate, HitRatioPoint};
 pub use keys::{
     Invalidation, Key, KeyType, Queue, Queues, Removal, RemovalCause, StoredKey, TopKey, TopKeys,
 };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Status;
+use crate::{HitRatioEstimate, Status};
 
 /// One entry per member.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -68,6 +68,10 @@ pub struct Statistics {
     pub hits: u64,
     /// Reads of a key that does not exist.
     pub misses: u64,
+    /// For other amounts of memory. Missing without `maxmemory` or with the policy `noeviction`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "HitRatioEstimate"))]
+    pub hit_ratio_estimate: Option<HitRatioEstimate>,
     /// Keys that were removed to free memory.
     pub evicted_keys: u64,
     /// Keys that were removed after their time to live.

@@ -3,7 +3,9 @@
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{DataFolder, Partitioning, PersistenceStatus, Transfer, UnknownFields};
+use crate::{
+    DataFolder, HitRatioEstimate, Partitioning, PersistenceStatus, Transfer, UnknownFields,
+};
 
 /// Status of the cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -82,6 +84,10 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "String"))]
     pub zone_risk: Option<String>,
+    /// Of the node that answers. Missing without `maxmemory` or with the policy `noeviction`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "HitRatioEstimate"))]
+    pub hit_ratio_estimate: Option<HitRatioEstimate>,
     /// True if the cluster is complete and balanced.
     pub ready: bool,
     /// True if this node can serve clients.

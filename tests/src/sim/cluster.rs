@@ -564,12 +564,18 @@ impl Cluster {
     /// If the node does not export it.
     #[track_caller]
     pub fn metric(&mut self, node: usize, name: &str) -> u64 {
+        let value = self.metric_text(node, name);
+        let value = value.unwrap_or_else(|| panic!("n{node} has no metric {name}"));
+        value.parse().expect("the metric is an integer")
+    }
+
+    /// Returns the value of a metric, if the node exports it.
+    pub fn metric_text(&mut self, node: usize, name: &str) -> Option<String> {
         let ip = self.host(node).ip;
         let page = self.run(MONITOR_HOST, async move { status::fetch_metrics(ip).await });
         let found = page.as_deref().unwrap_or_default().lines();
         let mut found = found.filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        let value = found.next().unwrap_or_else(|| panic!("n{node} has no metric {name}"));
-        value.parse().expect("the metric is an integer")
+        found.next().map(str::to_owned)
     }
 
     /// Returns the ids of the clusters that the nodes report.

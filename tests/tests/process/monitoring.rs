@@ -68,6 +68,8 @@ fn the_documented_metrics_are_those_of_a_running_cluster() {
     let mut exported = BTreeMap::new();
     pages.iter().for_each(|page| add_exported(page, &mut exported));
     exported.retain(|name, _| !pages[0].contains(&format!("# HELP {name} Deprecated")));
+    // It has no series before a thousand reads; a simulated test checks them.
+    exported.entry("hoard_estimated_hit_ratio").or_default().labels.insert("memory");
     let documented = documented_metrics();
     for name in exported.keys().chain(documented.keys()) {
         assert_eq!(documented.get(name), exported.get(name), "{name}: documented and exported");

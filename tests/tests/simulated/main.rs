@@ -13,6 +13,7 @@ mod determinism;
 mod eviction;
 mod expiry;
 mod forwarding;
+mod hit_ratio;
 mod key_moves;
 mod library;
 mod loads;

@@ -63,6 +63,29 @@ p1 has lost its quorum: waits for c (127.0.0.1:17003)
 }
 
 #[test]
+fn the_estimated_hit_ratio_is_that_of_all_leaders() {
+    let status = |name: &str, reads: u64, ratios: &[f64]| {
+        let mut response: serde_json::Value = serde_json::from_str(RESPONSE).unwrap();
+        let point = |(memory, ratio)| serde_json::json!({ "memory": memory, "hit_ratio": ratio });
+        let points: Vec<_> = [0.5, 1.0].into_iter().zip(ratios).map(point).collect();
+        response["hit_ratio_estimate"] = serde_json::json!({ "reads": reads, "points": points });
+        response["name"] = name.into();
+        response["partitions"][1]["leader"] = "b".into();
+        parse(&response.to_string()).unwrap()
+    };
+    for (ratios, expected) in [(&[0.6, 0.9][..], "0.5x 50.0%, 1x 80.0%"), (&[], "too few samples")]
+    {
+        let mut overview = status("a", 1000, &[0.2, 0.5]);
+        overview.query_leaders(|_| Some(status("b", 3000, ratios)));
+        let page = overview.render();
+        assert!(
+            page.contains(&format!("\nestimated hit ratio by maxmemory: {expected}\n")),
+            "{page}"
+        );
+    }
+}
+
+#[test]
 fn shares_reshapes_and_the_progress_of_moves_are_shown() {
     let mut response: serde_json::Value = serde_json::from_str(RESPONSE).unwrap();
     response["partitioning"] = serde_json::json!({

@@ -61,7 +61,7 @@ impl Store {
     #[must_use]
     pub fn lookup(&self, slot: Slot, key: &[u8], now: UnixMillis) -> Lookup<'_> {
         let table = self.slot_table(slot);
-        self.reader(Tables::Slot(table), now).uncounted().touch_entry(key);
+        self.reader(Tables::Slot(table), now).touch_entry(key);
         let at = table.locate(KeyHash::new(key, self.seed), key);
         table.lookup(at, key, now)
     }
@@ -178,7 +178,7 @@ impl<'s> Reader<'s> {
     }
 
     pub(crate) fn lookup(&self, key: &[u8], mode: LookupMode) -> Reply<'s> {
-        self.uncounted().touch_entry(key);
+        self.touch_entry(key);
         let (table, hash) = (self.table(key), KeyHash::new(key, self.seed));
         let at = table.locate(hash, key);
         // A negative entry is a hit. A wait follows a miss that was counted.
