@@ -91,7 +91,6 @@ pub struct HitEstimator {
     /// One in 2 to this power of the keys is sampled.
     halvings: u32,
     capacities: [u64; SIZES_COUNT],
-    order: Order,
     keys: TrackedKeys,
     miniatures: [Miniature; SIZES_COUNT],
     misses: RecentMisses,
@@ -116,6 +115,10 @@ impl HitEstimator {
         let capacity = |factor: f64| ((bytes as f64 * factor) as u64).saturating_sub(fixed_bytes);
         self.capacities = MEMORY_FACTORS.map(capacity);
         self.evict(self.updated_ms);
+    }
+
+    fn set_order(&mut self, order: Order) {
+        self.miniatures.iter_mut().for_each(|miniature| miniature.order = order);
     }
 
     /// Forgets the outcome of earlier reads, but not the keys.
@@ -148,8 +151,9 @@ impl HitEstimator {
         let is_small = self.halvings > 0 && self.miniatures[CURRENT].len() < 4 * CACHED_COUNT_MIN;
         self.quiet_ms = if is_quiet && is_small { self.quiet_ms + elapsed_ms } else { 0 };
         if self.quiet_ms >= QUIET_MS_MAX {
-            let Self { capacities, order, .. } = *self;
-            *self = Self { capacities, order, updated_ms: now_ms, ..Self::default() };
+            let (capacities, order) = (self.capacities, self.miniatures[CURRENT].order);
+            *self = Self { capacities, updated_ms: now_ms, ..Self::default() };
+            self.set_order(order);
         }
         let ratios = self.has_enough_samples().then(|| self.counts.ratios());
         self.curve = HitCurve { reads: self.counts.reads(), ratios };
@@ -267,7 +271,7 @@ impl HitEstimator {
     fn evict(&mut self, now_ms: u64) {
         for size in 0..SIZES_COUNT {
             let capacity = self.capacities[size] >> self.halvings;
-            while let Some(at) = self.miniatures[size].victim(capacity, self.order, now_ms) {
+            while let Some(at) = self.miniatures[size].victim(capacity, now_ms) {
                 self.is_warm |= size == LARGEST;
                 self.remove_from(size, at);
             }
@@ -277,12 +281,12 @@ impl HitEstimator {
     fn remove_from(&mut self, size: usize, at: u16) {
         self.miniatures[size].remove(at);
         if self.miniatures.iter().all(|miniature| !miniature.contains(at)) {
-            self.keys.remove(at);
+            self.forget(at);
         }
     }
 
     fn forget(&mut self, at: u16) {
-        self.miniatures.iter_mut().for_each(|miniature| miniature.remove(at));
+        self.miniatures.iter_mut().for_each(|miniature| miniature.forget(at));
         self.keys.remove(at);
     }
 }

@@ -34,7 +34,17 @@ impl Store {
         let Self { seed, value_bytes_max, .. } = *self;
         let touches = self.touches.load(Ordering::Relaxed);
         let (limits, counting) = (Limits::Raised, self.counting());
-        Reader { tables, seed, now, value_bytes_max, limits, draws_count, touches, counting, sampler: self.sampler.as_deref() }
+        Reader {
+            tables,
+            seed,
+            now,
+            value_bytes_max,
+            limits,
+            draws_count,
+            touches,
+            counting,
+            sampler: self.sampler.as_deref(),
+        }
     }
 
     pub(crate) fn counting(&self) -> Counting {

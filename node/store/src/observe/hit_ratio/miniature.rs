@@ -1,23 +1,30 @@
 //! A cache without values. Keys are their positions in [`super::tracked::TrackedKeys`].
 
 use crate::UnixMillis;
-use crate::table::access::{Access, pseudo_random};
+use crate::table::access::{Access, Counting, pseudo_random};
+use crate::table::key_hash::KeyHash;
 
 /// As in a store, about one key in this many is cold enough for eviction.
 const CANDIDATES_COUNT: u64 = 16;
 
+/// The middle of the range within which the adaptive policy varies it.
+const HIT_WEIGHT: u64 = 2;
+
 /// The order of eviction.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Order {
     #[default]
     Recency,
     Frequency,
     Deadline,
     Random,
+    /// As the adaptive policy, with a fixed weight of the hits.
+    Adaptive,
 }
 
 #[derive(Default)]
 pub(super) struct Miniature {
+    pub(super) order: Order,
     /// A doubly linked list, by the positions of the keys.
     nodes: Vec<Node>,
     newest: Option<u16>,
@@ -71,11 +78,18 @@ impl Miniature {
     /// Adds or replaces a key, as the newest one.
     pub(super) fn put(&mut self, at: u16, bytes: u64, deadline_ms: u64, now_ms: u64) {
         let now = UnixMillis::new(now_ms);
+        let counting =
+            if self.order == Order::Adaptive { Counting::Hits } else { Counting::Frequency };
         let (member, access) = match self.unlink(at) {
-            Some(node) => (node.member, node.access.touched(now, pseudo_random(at.into(), now))),
+            Some(node) => (node.member, counting.touched(node.access, KeyHash(at.into()), now)),
             None => {
                 self.members.push(at);
-                ((self.members.len() - 1) as u16, Access::fresh(now))
+                let evicted = self.nodes.get(usize::from(at)).map(|node| node.access);
+                let access = match evicted.filter(|it| *it != ABSENT.access) {
+                    Some(it) if counting == Counting::Hits => counting.touched(it, KeyHash(0), now),
+                    _ => counting.fresh(now),
+                };
+                ((self.members.len() - 1) as u16, access)
             }
         };
         if self.nodes.len() <= usize::from(at) {
@@ -98,6 +112,14 @@ impl Miniature {
         }
     }
 
+    /// Removes a key, and the hits that it would get back.
+    pub(super) fn forget(&mut self, at: u16) {
+        self.remove(at);
+        if let Some(node) = self.nodes.get_mut(usize::from(at)) {
+            *node = ABSENT;
+        }
+    }
+
     /// Removes a key, except from the members.
     fn unlink(&mut self, at: u16) -> Option<Node> {
         let node = self.node(at)?;
@@ -117,18 +139,21 @@ impl Miniature {
     }
 
     /// The key to evict, if the cache has more bytes than this.
-    pub(super) fn victim(&mut self, capacity: u64, order: Order, now_ms: u64) -> Option<u16> {
+    pub(super) fn victim(&mut self, capacity: u64, now_ms: u64) -> Option<u16> {
         let oldest = self.oldest.filter(|_| self.bytes > capacity)?;
         let now = UnixMillis::new(now_ms);
         let first_draw = self.draws_count;
         self.draws_count += CANDIDATES_COUNT;
         let mut candidates = (first_draw..self.draws_count).map(|it| self.draw(it, now));
-        let victim = match order {
+        let victim = match self.order {
             Order::Recency => return Some(oldest),
             Order::Frequency => candidates.max_by_key(|(_, Node { access, .. })| {
                 (u8::MAX - access.frequency(now), access.idle_secs(now))
             }),
             Order::Deadline => candidates.min_by_key(|(_, node)| node.deadline_ms),
+            Order::Adaptive => candidates.max_by_key(|(_, Node { access, .. })| {
+                (access.idle_ms(now) << 8) / (1 + HIT_WEIGHT * u64::from(access.hits()))
+            }),
             Order::Random => candidates.next(),
         };
         victim.map(|(at, _)| at)

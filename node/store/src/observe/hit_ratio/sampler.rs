@@ -147,12 +147,13 @@ impl Store {
         policy: Policy,
     ) {
         let mut locked = estimator.lock();
-        locked.order = match policy {
+        locked.set_order(match policy {
             Policy::AllKeysLfu | Policy::VolatileLfu => Order::Frequency,
             Policy::AllKeysRandom | Policy::VolatileRandom => Order::Random,
             Policy::VolatileTtl => Order::Deadline,
+            Policy::AllKeysAdaptive => Order::Adaptive,
             _ => Order::Recency,
-        };
+        });
         self.sampler = Some(Box::new(Sampler {
             hash_max: AtomicU64::new(locked.id_max()),
             reads: Default::default(),

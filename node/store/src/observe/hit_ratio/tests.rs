@@ -225,10 +225,11 @@ fn each_order_keeps_its_keys_during_a_scan() {
     ];
     for (order, expected) in orders {
         let mut miniature = Miniature::default();
+        miniature.order = order;
         for at in 0..300 {
             miniature.put(at, 1, if at < 20 { u64::MAX } else { 5000 }, 1000);
             assert!(at >= 20 || miniature.promote(at, 1000));
-            if let Some(victim) = miniature.victim(150, order, 1000) {
+            if let Some(victim) = miniature.victim(150, 1000) {
                 miniature.remove(victim);
             }
         }
