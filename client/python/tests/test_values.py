@@ -7,8 +7,10 @@ from collections import namedtuple
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
+from typing import Any, NamedTuple
 from uuid import UUID
 
+import msgspec
 import pytest
 from conftest import PATIENT
 from servers import PATIENCE, ROOT
@@ -108,3 +110,24 @@ def test_plain_data_needs_no_type():
     assert str(codec.decode(codec.encode([float("nan")]))) == "[nan]"
     with pytest.raises(TypeError, match="Row"):
         codec.encode(namedtuple("Row", "id")(1))
+
+
+@dataclass
+class Order:
+    details: dict[str, Any]
+
+
+class OrderStruct(msgspec.Struct):
+    details: dict[str, Any]
+
+
+class OrderTuple(NamedTuple):
+    details: dict[str, Any]
+
+
+@pytest.mark.parametrize("kind", [Order, OrderStruct, OrderTuple])
+def test_a_field_that_would_lose_its_type_is_an_error(kind):
+    codec = Codec("msgpack", kind)
+    assert codec.decode(codec.encode(kind({"sizes": (1, 2)}))) == kind({"sizes": [1, 2]})
+    with pytest.raises(TypeError, match="Decimal: it would be read as str"):
+        codec.encode(kind({"price": Decimal(1)}))

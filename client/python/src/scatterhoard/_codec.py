@@ -1,8 +1,9 @@
 """The stored format of values: `docs/use/extensions.md`, "Writing a library"."""
 
+import dataclasses
 import pickle
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Literal, TypeAlias
 
@@ -100,3 +101,13 @@ def _check_types(value: Any, decoded: Any) -> None:
     elif type(value) is not type(decoded) and value != decoded:
         old, new = type(value).__qualname__, type(decoded).__qualname__
         raise TypeError(f"cannot cache this {old}: it would be read as {new}; {ADVICE}")
+    elif type(value) is type(decoded):
+        for name in _field_names(value):
+            _check_types(getattr(value, name, None), getattr(decoded, name, None))
+
+
+def _field_names(value: Any) -> Iterable[str]:
+    """Those of a dataclass, a `Struct` or a named tuple."""
+    if dataclasses.is_dataclass(value):
+        return [field.name for field in dataclasses.fields(value)]
+    return value.__struct_fields__ if isinstance(value, msgspec.Struct) else getattr(value, "_fields", ())
