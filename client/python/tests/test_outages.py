@@ -60,6 +60,19 @@ def test_a_failed_invalidation_is_retried(connect, relay, invalidate):
     assert other.get(1) is None
 
 
+def test_a_pending_invalidation_outlasts_a_rejected_first_connection(connect, relay, client, name):
+    cache, other = connect(relay.url.replace("//", f"//{name}:pass@"), timeout=0.1), connect()
+    other.set(1, "old")
+    relay.close()
+    with pytest.raises(Unavailable):
+        cache.delete(1)
+    relay.open()
+    until(lambda: relay.requests.count(b"AUTH") > 1 or not cache.stats().pending_invalidations)
+    client.execute_command("ACL", "SETUSER", name, "on", ">pass", "~*", "+@all")
+    until(lambda: not cache.stats().pending_invalidations)
+    assert other.get(1) is None
+
+
 def test_a_key_with_a_pending_removal_is_not_served_and_close_reports_it(connect, relay):
     cache = connect(relay.url, timeout=0.1, near_bytes=1 << 20, max_staleness=PATIENCE)
     connect().set(1, "old")

@@ -15,7 +15,7 @@ from ._outage import Breaker, PendingInvalidations
 from ._runtime import Command, Reply, Runtime
 from ._settings import Lifetime, Settings, milliseconds
 from ._stats import Stats
-from .errors import Error, InDoubt, NotDone, PermissionDenied, Refused, Unavailable
+from .errors import Error, InDoubt, NotDone, PermissionDenied, Refused, Unavailable, WrongServer
 
 log = logging.getLogger("scatterhoard")
 
@@ -252,7 +252,9 @@ class Cluster:
         """Returns the invalidations that must be retried."""
         unconfirmed = []
         for command, number, reply in zip(commands, numbers, replies, strict=True):
-            if isinstance(reply, Unavailable | Refused) and not isinstance(reply, PermissionDenied):
+            is_transient = isinstance(reply, Unavailable | Refused) and not isinstance(reply, PermissionDenied)
+            # The caller of a pending one was promised a retry, and another address may still work.
+            if is_transient or (isinstance(reply, WrongServer) and number is not None):
                 unconfirmed.append(command)
             else:
                 self._pending.confirm(command, number)
