@@ -66,6 +66,12 @@ def test_get_or_set_loads_once(backend):
     assert ([it.result(PATIENCE) for it in results], calls) == (["value"] * 7, [1])
 
 
+def test_get_or_set_returns_the_value_that_another_caller_has_stored_meanwhile(backend):
+    cache, other = backend(), backend(lease=100)
+    assert cache.get_or_set("added", lambda: other.add("added", "first") and "second") == "first"
+    assert cache.get_or_set("deleted", lambda: other.delete("deleted") or "loaded") == "loaded"
+
+
 def test_the_backends_of_all_threads_share_one_near_cache(backend):
     one, other = backend(max_staleness=PATIENCE), backend(max_staleness=PATIENCE)
     one.set("key", "old")

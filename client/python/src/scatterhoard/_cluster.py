@@ -80,6 +80,10 @@ class Cluster:
                 raise NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
         return replies
 
+    async def peek_briefly(self, name: bytes) -> Reply:
+        """Returns the reply of `HOARD.GET`, or an error."""
+        return (await self._read([(b"HOARD.GET", name)], self._settings.timeout))[0]
+
     async def lookup(self, names: Sequence[bytes]) -> list[Reply]:
         """Returns the replies of `HOARD.GET` with a lease, or errors."""
         commands = [(b"HOARD.GET", name, *self._lease_arguments) for name in names]

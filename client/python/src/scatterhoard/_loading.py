@@ -60,6 +60,7 @@ class Call:
     lifetime: Lifetime
     tick: int
     started_at: float
+    prefers_stored: bool
     flights: dict[bytes, Flight] = field(default_factory=dict)
     """Those that it owns and has not completed."""
     values: dict[bytes, Any] = field(default_factory=dict)
@@ -128,10 +129,11 @@ class Core:
         await self.cluster.invalidate([(b"HOARD.INVALIDATE", b"PREFIX", self._settings.prefix)])
 
     async def get_or_load(
-        self, names: Sequence[bytes], loader: Loader, codec: Codec, lifetime: Lifetime
+        self, names: Sequence[bytes], loader: Loader, codec: Codec, lifetime: Lifetime, *, prefers_stored: bool = False
     ) -> dict[bytes, Any]:
-        """Returns a value or None for each of the names, which must differ."""
-        call = Call(loader, codec, lifetime, next(self._ticks), monotonic())
+        """Returns a value or None for each of the names, which must differ. With `prefers_stored`, a value that was
+        stored during the load replaces the result of the loader."""
+        call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored)
         while names:
             try:
                 joined = self._join(call, names)
@@ -290,6 +292,10 @@ class Core:
         filled_at = next(self._ticks)
         filled = await self.cluster.fill(tokens, values, call.lifetime)
         for name in names:
+            if call.prefers_stored and name in tokens and name not in filled:
+                read_at = next(self._ticks)
+                if self._land_hit(call, name, await self.cluster.peek_briefly(name), read_at):
+                    continue
             if not self._accept(call, name, values[name], is_hit=False):
                 raise TypeError("the result of the loader cannot be decoded after it was encoded")
             flight = call.flights[name]

@@ -84,7 +84,9 @@ class ScatterhoardCache(BaseCache):
             return {name: self._codec.encode(default() if callable(default) else default)}
 
         value = self._cache._last_core.get_near(name, self._codec)
-        return run(self._core.get_or_load([name], load, self._codec, lifetime))[name] if value is ... else value
+        if value is ...:
+            return run(self._core.get_or_load([name], load, self._codec, lifetime, prefers_stored=True))[name]
+        return value
 
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
         self.set_many({key: value}, timeout, version)
