@@ -5,7 +5,8 @@ import enum
 import inspect
 import pickle
 import time
-from dataclasses import dataclass
+from collections import namedtuple
+from dataclasses import InitVar, dataclass
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import TYPE_CHECKING
@@ -13,6 +14,7 @@ from uuid import UUID
 
 import pytest
 from conftest import PATIENT
+from django.utils.safestring import SafeString
 from loads import near_hit
 from servers import PATIENCE, until
 
@@ -31,6 +33,20 @@ class Colour(enum.IntEnum):
 class Point:
     x: int
     y: int = 0
+
+
+class Point3(Point):
+    def __init__(self, x, z):
+        super().__init__(x)
+        self.z = z
+
+
+@dataclass
+class Query:
+    text: InitVar[str]
+
+    def __post_init__(self, text):
+        self.words = text.split()
 
 
 @Cache("localhost", "unused").cached()
@@ -57,7 +73,8 @@ def test_different_arguments_are_different_keys():
     keys = FunctionKeys(b"", lambda *args, **kwargs: None, None)
     values = [1, "1", 1.0, True, "True", None, "None", b"1", Decimal(1), Colour.RED, UUID(int=1), Point(1), Point(0, 1)]
     values += [(1,), [1], {1}, {1: 1}, ("a", "b"), ('a","b',), "a:b", "\\", date(2020, 1, 1), datetime(2020, 1, 1)]
-    values += [datetime(2020, 1, 1, tzinfo=UTC), (), "", "\ud800"]
+    values += [datetime(2020, 1, 1, tzinfo=UTC), (), "", "\ud800", SafeString("1")]
+    values += [namedtuple("Row", "id")(1), namedtuple("Row", "age")(1)]
     calls = [((one,), {}) for one in values] + [((one, other), {}) for one in values for other in values]
     calls += [((), {"a": one}) for one in values]
     assert len({keys.name(*call) for call in calls}) == len(calls)
@@ -65,7 +82,7 @@ def test_different_arguments_are_different_keys():
     assert FunctionKeys(b"f:", lambda a, b: None, None).name((17, "en"), {}) == b'f:17:"en"'
 
 
-@pytest.mark.parametrize("argument", [object(), [len], {"a": iter(())}, Point(object())])
+@pytest.mark.parametrize("argument", [object(), [len], {"a": iter(())}, Point(object()), Point3(1, 2), Query("a")])
 def test_an_argument_without_a_stable_key_is_an_error(argument):
     with pytest.raises(TypeError, match="no stable key"):
         at_the_top(argument)
@@ -84,6 +101,14 @@ def test_two_functions_never_share_a_key(cache):
         times(4)
     with pytest.raises(ValueError, match="no name"):
         cache.cached()(lambda: 1)
+
+
+def test_a_bound_method_needs_a_name_because_its_object_is_no_argument(cache):
+    with pytest.raises(ValueError, match="bound to an object"):
+        cache.cached()(Point(1).__eq__)
+    with pytest.raises(ValueError, match="bound to an object"):
+        cache.cached()("text".count)
+    assert cache.cached(name="one", type=bool)(Point(1).__eq__)(Point(1))
 
 
 def test_a_method_selects_its_key_and_its_tags(cache):

@@ -5,6 +5,7 @@ argument is the same in all processes, and differs between types: 1, "1" and Tru
 """
 
 import dataclasses
+import functools
 import inspect
 import sys
 import typing
@@ -13,7 +14,7 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from pathlib import PurePath
-from types import SimpleNamespace
+from types import ModuleType, SimpleNamespace
 from typing import Any, Concatenate, ParamSpec, Protocol, Self, TypeVar, overload
 from uuid import UUID
 
@@ -102,6 +103,9 @@ def _name_of(function: Callable[..., Any]) -> str:
     name: str = getattr(function, "__qualname__", "<lambda>")
     if "<lambda>" in name:
         raise ValueError(f"{function!r} has no name for its keys; pass `name=`")
+    # The `__self__` of a built-in function is its module.
+    if not isinstance(getattr(function, "__self__", None), ModuleType | None):
+        raise ValueError(f"{name} is bound to an object, which its keys would not name; pass `name=`")
     return f"{_module_of(function)}.{name}"
 
 
@@ -138,13 +142,16 @@ def return_type(function: Callable[..., Any], default: Any) -> Any:
 
 def describe(value: Any) -> str:
     """Returns the text of an argument. Raises `TypeError` if it has none that is stable."""
-    kind = type(value)
+    kind: type = type(value)
     if kind is int:
         return str(value)
+    if kind is str:
+        return '"' + str.replace(value, "\\", "\\\\").replace('"', '\\"') + '"'
     if isinstance(value, Enum):
         return f"{_module_of(kind)}.{kind.__qualname__}({describe(value.value)})"
     if isinstance(value, str):
-        return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
+        # A function may treat it differently, as templates do with text that is marked as safe.
+        return f"{_module_of(kind)}.{kind.__qualname__}({describe(str.__str__(value))})"
     if value is None or kind in (bool, float, bytes, Decimal, UUID, timedelta):
         return repr(value)
     if kind in (date, datetime, time):
@@ -158,12 +165,21 @@ def describe(value: Any) -> str:
     if kind is dict:
         return f"dict({','.join(sorted(f'{describe(name)}={describe(part)}' for name, part in value.items()))})"
     if isinstance(value, tuple) and hasattr(value, "_fields"):
-        parts = list(value)
-    elif dataclasses.is_dataclass(kind):
-        parts = [getattr(value, field.name) for field in dataclasses.fields(kind)]
-    else:
+        fields = value._fields
+    elif (fields := _fields_of(kind)) is None:
         raise TypeError(
             f"an argument of type {kind.__qualname__} has no stable key; pass its id instead, or select the arguments "
             "with `cached(key=...)`"
         )
-    return f"{_module_of(kind)}.{kind.__qualname__}({','.join(map(describe, parts))})"
+    # With the names, because factories give classes with different fields the same name.
+    parts = [f"{name}={describe(getattr(value, name))}" for name in fields]
+    return f"{_module_of(kind)}.{kind.__qualname__}({','.join(parts)})"
+
+
+@functools.lru_cache
+def _fields_of(kind: type) -> list[str] | None:
+    """Returns the fields of a dataclass, unless its constructor has other parameters, such as an `InitVar`."""
+    if not dataclasses.is_dataclass(kind):
+        return None
+    fields = [field.name for field in dataclasses.fields(kind)]
+    return fields if inspect.signature(kind).parameters.keys() <= set(fields) else None
