@@ -136,6 +136,23 @@ def test_the_return_annotation_is_the_type(cache):
     assert points(0) is None
 
 
+def test_a_reload_in_the_background_has_the_arguments_of_its_key(cache):
+    may_reload = [True]
+
+    @cache.cached(soft_ttl=0.001)
+    def total(numbers):
+        return until(lambda: may_reload) and [may_reload[0], sum(numbers)]
+
+    assert total([1]) == [True, 1]
+    may_reload.clear()
+    time.sleep(0.01)
+    numbers = [1]
+    total(numbers)
+    numbers.append(2)
+    may_reload.append("reloaded")
+    assert until(lambda: (result := total([1]))[0] == "reloaded" and result[1]) == 1
+
+
 def test_a_function_keeps_its_identity():
     assert pickle.loads(pickle.dumps(at_the_top)) is at_the_top
     assert (at_the_top.__doc__, str(inspect.signature(at_the_top))) == ("Text.", "(number)")

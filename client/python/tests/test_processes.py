@@ -3,6 +3,7 @@
 import gc
 import multiprocessing
 import os
+import posix
 import signal
 import threading
 import time
@@ -80,6 +81,40 @@ def test_a_child_does_not_serve_the_near_cache_of_its_parent_beyond_the_bound(ca
         assert cache.get(1) == "new"
 
     run_forked(1, child)
+
+
+def test_a_descendant_with_the_reused_id_of_a_process_has_its_own_connection(node, name):
+    cache, pid = Cache(f"{node.url()}?client_name={name}", name, **PATIENT), os.getpid()
+    cache.get(1)
+
+    def child():
+        with node.client() as own:
+            own.ping()
+            os.getpid = lambda: pid
+            cache.get(1)
+            os.getpid = posix.getpid
+            assert [it["name"] for it in own.client_list()].count(name) == 2
+
+    run_forked(1, child)
+
+
+def test_a_fork_during_the_first_call_of_a_function_blocks_no_other(cache):
+    started, may_end = threading.Event(), threading.Event()
+
+    def slow_type():
+        started.set()
+        may_end.wait(PATIENCE)
+        return int
+
+    names = {"slow_type": slow_type}
+    exec("def slow() -> 'slow_type()': return 1", names)
+    call = in_thread(cache.cached(name="slow")(names["slow"]))
+    started.wait(PATIENCE)
+    try:
+        run_forked(1, cache.cached(name="other")(lambda: 2))
+    finally:
+        may_end.set()
+    assert call.result(PATIENCE) == 1
 
 
 def test_an_interrupted_loader_lets_a_waiting_thread_load(cache):

@@ -1,5 +1,6 @@
 """The parts of `Cache` and `AsyncCache` that do not wait: settings, names, encoding and statistics."""
 
+import copy
 import functools
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -21,6 +22,18 @@ V = TypeVar("V")
 # Tags, or a function that computes them from the arguments of a call.
 FunctionTags: TypeAlias = Tags | Callable[..., Tags]
 
+# Distinguishes a process from an ancestor that has ended, and whose id it has got.
+_forks_count = 0
+
+
+def _count_fork() -> None:
+    global _forks_count
+    _forks_count += 1
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_count_fork)
+
 
 class Process:
     """The state of a cache in one process."""
@@ -41,7 +54,7 @@ class BaseCache(Generic[V]):
         self._functions = FunctionNames()
         # By process id, which needs no lock that a fork could leave locked, and no hook that a server written in C
         # could skip. A child keeps the state of its parent untouched: closing it could disturb the parent's sockets.
-        self._processes: dict[int, Process] = {}
+        self._processes: dict[tuple[int, int], Process] = {}
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._settings.name}>"
@@ -58,8 +71,8 @@ class BaseCache(Generic[V]):
         )
 
     def _process(self) -> Process:
-        pid = os.getpid()
-        return self._processes.get(pid) or self._processes.setdefault(pid, Process(self._settings))
+        identity = os.getpid(), _forks_count
+        return self._processes.get(identity) or self._processes.setdefault(identity, Process(self._settings))
 
     def _new_core(self, process: Process, runtime: Runtime) -> Core:
         return Core(self._settings, runtime, process.stats, process.pending)
@@ -107,14 +120,20 @@ class Decoration:
         self._tags = tags if callable(tags) else None
         self._lifetime = cache._settings.lifetime(ttl, soft_ttl, () if callable(tags) else tags)
         self.keys = FunctionKeys(cache._prefix + cache._functions.register(function, name), function, key)
+        self._copies_arguments = key is None and self._lifetime.soft_ttl is not None
+        # Not a `cached_property`: in Python 3.11 that has a lock, which a fork could leave locked.
+        self.codec = cache._codec if cache._settings.codec == "pickle" else None
 
-    @functools.cached_property
-    def codec(self) -> Codec:
-        """Created at the first call, when the names in annotations are defined."""
-        name = self._cache._settings.codec
-        if name == "pickle":
-            return self._cache._codec
-        return Codec(name, self._type or return_type(self._function, self._cache._type))
+    def create_codec(self) -> Codec:
+        """For the first call, when the names in annotations are defined."""
+        self.codec = Codec(self._cache._settings.codec, self._type or return_type(self._function, self._cache._type))
+        return self.codec
+
+    def loader(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[], Any]:
+        if self._copies_arguments:
+            # A reload runs after the call has returned, when the caller may have changed them.
+            args, kwargs = copy.deepcopy((args, kwargs))
+        return functools.partial(self._function, *args, **kwargs)
 
     def lifetime(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lifetime:
         if self._tags is None:

@@ -122,11 +122,11 @@ class AsyncCache(BaseCache[V]):
 
             @functools.wraps(function)
             async def call(*args: Any, **kwargs: Any) -> Any:
-                name, codec = name_of(args, kwargs), decoration.codec
+                name, codec = name_of(args, kwargs), decoration.codec or decoration.create_codec()
                 value = self._get_near(name, codec)
                 if value is ...:
                     lifetime = decoration.lifetime(args, kwargs)
-                    return await self._load(name, lambda: function(*args, **kwargs), codec, lifetime)
+                    return await self._load(name, decoration.loader(args, kwargs), codec, lifetime)
                 return value
 
             async def invalidate(*args: Any, **kwargs: Any) -> bool:

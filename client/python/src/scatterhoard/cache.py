@@ -141,10 +141,10 @@ class Cache(BaseCache[V]):
 
             @functools.wraps(function)
             def call(*args: Any, **kwargs: Any) -> Any:
-                name, codec = name_of(args, kwargs), decoration.codec
+                name, codec = name_of(args, kwargs), decoration.codec or decoration.create_codec()
                 value = self._last_core.get_near(name, codec)
                 if value is ...:
-                    return self._load(name, lambda: function(*args, **kwargs), codec, decoration.lifetime(args, kwargs))
+                    return self._load(name, decoration.loader(args, kwargs), codec, decoration.lifetime(args, kwargs))
                 return value
 
             def invalidate(*args: Any, **kwargs: Any) -> bool:
