@@ -614,6 +614,12 @@ impl RaftReplica {
         self.log.size().bytes
     }
 
+    /// Returns true if [`Self::wait_stopped`] would return.
+    #[must_use]
+    pub fn has_stopped(&self) -> bool {
+        self.stop_token.is_cancelled()
+    }
+
     /// Waits until the replica has stopped, either by a close or by a failure of its Raft core.
     pub async fn wait_stopped(&self) {
         self.stop_token.cancelled().await;

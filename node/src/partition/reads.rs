@@ -24,8 +24,9 @@ impl Partition {
         let (group, stats) = (self.group.spec().incarnation(), &self.state_machine.stats);
         let run = || {
             let store = self.store.lock();
-            // A quorum also confirms a sealed leader, whose slots may belong to its children by now.
-            let may_read = !store.is_between_slices() && !self.state_machine.is_sealed(&store);
+            // Since the confirmation, a reshape, a close or a snapshot of the next leader may have emptied the store.
+            let has_keys = self.is_serving() && !self.state_machine.is_sealed(&store);
+            let may_read = has_keys && !store.is_between_slices();
             may_read.then(|| query(&store, Instant::now()))
         };
         if let Some(lease) = self.lease(Instant::now()) {
@@ -40,6 +41,10 @@ impl Partition {
         failpoints::failpoint(Failpoint::AfterReadIndex).await;
         failpoints::emit(|| TraceEvent::ServedRead { group, by_lease: false });
         run()
+    }
+
+    fn is_serving(&self) -> bool {
+        self.leads() && !self.group.has_stopped()
     }
 
     /// Returns true if reads under this lease may be answered. `now` must be read after them, because the process may

@@ -102,9 +102,8 @@ fn a_late_finish_finds_the_parent_still_sealed() {
     check(&mut cluster, &clients);
 }
 
-#[test]
-fn a_reader_whose_store_was_moved_reads_from_the_child() {
-    let mut cluster = filled(1);
+/// Returns the leader of `k1`, and a `GET` of it that stops there after a quorum has confirmed that leader.
+fn hold_confirmed_read(cluster: &mut Cluster) -> (usize, Task<String>) {
     let mut held = None;
     cluster.wait_until("a read without a lease is held", |cluster| {
         cluster.wait_stable();
@@ -121,7 +120,27 @@ fn a_reader_whose_store_was_moved_reads_from_the_child() {
         held = Some((leader, read));
         cluster.counts().get("held at AfterReadIndex") > 0
     });
-    let (leader, read) = held.unwrap();
+    held.expect("it was sent")
+}
+
+#[test]
+fn a_reader_whose_replica_was_closed_does_not_find_an_empty_store() {
+    let mut cluster = Cluster::builder(4).partitions(1).clients(2).build(3699);
+    fill(&mut cluster, 1);
+    let (leader, read) = hold_confirmed_read(&mut cluster);
+    assert!(cluster.drain(leader % 4 + 1, leader));
+    cluster.wait_until("the replica is closed", |it| {
+        it.voters_of("k1").iter().all(|(node, _)| *node != leader)
+    });
+    cluster.resume(leader);
+    let reply = cluster.wait_task(&read);
+    assert!(reply == "v1" || reply.starts_with("-CLUSTERDOWN"), "{History} GET returned {reply}");
+}
+
+#[test]
+fn a_reader_whose_store_was_moved_reads_from_the_child() {
+    let mut cluster = filled(1);
+    let (leader, read) = hold_confirmed_read(&mut cluster);
     reshape_to(&mut cluster, 3);
     cluster.resume(leader);
     let reply = cluster.wait_task(&read);
