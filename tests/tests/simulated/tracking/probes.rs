@@ -104,6 +104,13 @@ fn a_probe_follows_the_same_pushes_at_every_node() {
 }
 
 #[test]
+fn a_probe_proves_nothing_to_a_connection_without_pushes() {
+    let (mut cluster, [node, ..]) = cluster(7, 0);
+    let replies = cluster.send_once(node, "HELLO 2\nCLIENT TRACKING ON\nHOARD.PROBE");
+    assert!(replies.ends_with("send HELLO 3 first"), "{replies}");
+}
+
+#[test]
 fn a_probe_is_a_fence_in_a_pipeline() {
     for database in [0, 1] {
         let (mut cluster, [_, node, _]) = cluster(4102, database);

@@ -5,7 +5,7 @@
 //! reads of a pipeline.
 
 use scatterhoard_command::CommandError;
-use scatterhoard_resp::Encoder;
+use scatterhoard_resp::{Encoder, Protocol};
 use tokio::time::Instant;
 
 use super::ConnectionState;
@@ -18,7 +18,13 @@ impl ConnectionState {
     /// On the cluster port, lists the partitions that this node leads; otherwise those of the selected database.
     pub(in crate::server::commands) async fn probe(&mut self, out: &mut Vec<u8>) {
         let (routes, start) = (self.core.partitions.routing.load(), Instant::now());
-        let proven = if self.origin == Origin::Cluster {
+        let proven = if self.tracker.is_some() && self.protocol == Protocol::Resp2 {
+            // The reply would vouch for invalidations that are never sent.
+            let error = CommandError::Unsupported(
+                "HOARD.PROBE with CLIENT TRACKING needs pushes on this connection: send HELLO 3 first",
+            );
+            return self.put_error(&mut Encoder::new(out, self.protocol), &error);
+        } else if self.origin == Origin::Cluster {
             led_shards(&routes, start)
         } else if self.needs_upgrade() {
             // Not `-UPGRADE`: released client libraries expect `-ERR` and the words "any-key port".
