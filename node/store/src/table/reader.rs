@@ -167,10 +167,6 @@ impl<'s> Reader<'s> {
         found
     }
 
-    fn uncounted(&self) -> Self {
-        Self { sampler: None, ..*self }
-    }
-
     /// Records a use of an item, unless the client has `CLIENT NO-TOUCH`.
     #[inline(always)]
     pub(crate) fn touch(&self, item: &Item, hash: KeyHash) {
