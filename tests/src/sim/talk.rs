@@ -158,7 +158,10 @@ fn format_value(value: &Value) -> String {
         Value::Array(values) | Value::Push(values) | Value::Set(values) => format_list(values),
         Value::Boolean(is) => is.to_string(),
         Value::Verbatim { text, .. } => String::from_utf8_lossy(text).into_owned(),
-        Value::Map(_) | Value::Double(_) | Value::BigNumber(_) => format!("{value:?}"),
+        Value::Map(pairs) => {
+            format_list(&Vec::from_iter(pairs.iter().cloned().flat_map(<[Value; 2]>::from)))
+        }
+        Value::Double(_) | Value::BigNumber(_) => format!("{value:?}"),
     }
 }
 

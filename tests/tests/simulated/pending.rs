@@ -190,5 +190,5 @@ fn a_malformed_request_is_an_error_without_an_effect() {
     }
     let reply = cluster.send_command(&connection, "HOARD.PENDING likes x");
     assert!(reply.starts_with("-ERR invalid bucket"), "{reply}");
-    assert_eq!(cluster.send_command(&connection, "HOARD.QUEUES"), "Map([])");
+    assert_eq!(cluster.send_command(&connection, "HOARD.QUEUES"), "[]");
 }

@@ -11,22 +11,20 @@ fn set_rules(cluster: &mut Cluster, node: usize, rules: &str) -> String {
     send(cluster, node, &format!("CONFIG SET save {}", rules.replace(' ', "\t")))
 }
 
-fn rules_of(cluster: &mut Cluster, node: usize) -> String {
-    send(cluster, node, "HELLO 2\nCONFIG GET save").lines().last().unwrap_or_default().to_owned()
-}
-
 #[test]
 fn the_shortest_rule_covers_changes_in_all_partitions_and_databases() {
     for (count, rules, seconds) in [(1, "900 1 2 4", 4), (3, "2 4 900 1", 4), (1, "900 1", 65)] {
         let mut cluster = builder(count, Snapshot).build(seed());
         let nodes = cluster.nodes();
-        assert_eq!(send(&mut cluster, 1, "SELECT 1\nSET k 0"), "OK\nOK");
-        assert_eq!(rules_of(&mut cluster, 1), "[save 60 1]");
+        assert_eq!(
+            send(&mut cluster, 1, "SELECT 1\nSET k 0\nCONFIG GET save"),
+            "OK\nOK\n[save 60 1]"
+        );
         cluster.wait_stable();
         for &node in &nodes {
             assert_eq!(set_rules(&mut cluster, node, rules), "OK");
         }
-        assert_eq!(rules_of(&mut cluster, 1), format!("[save {rules}]"));
+        assert_eq!(send(&mut cluster, 1, "CONFIG GET save"), format!("[save {rules}]"));
         let writes = "SET a 1\nSET b 2\nSELECT 1\nSADD s 3 4";
         assert_eq!(send(&mut cluster, 1, writes), "OK\nOK\nOK\n2");
         cluster.wait(seconds * SECOND);
