@@ -143,3 +143,19 @@ def test_an_invalidation_that_is_added_again_needs_another_confirmation():
     assert list(pending.numbers) == [one]
     pending.confirm(one, pending.oldest(9)[one])
     assert not pending.numbers
+
+
+def test_each_cause_of_an_outage_is_logged_once(connect, relay, client, name, caplog, monkeypatch):
+    monkeypatch.setattr("scatterhoard._outage.BREAKER_PAUSE_SECONDS", 0)
+    client.execute_command("ACL", "SETUSER", name, "on", ">pass", "~*", "+@all")
+    cache = connect(relay.url.replace("//", f"//{name}:pass@"), timeout=0.1)
+    until(lambda: succeeds(lambda: cache.get_many([1]) == {}))
+    relay.close()
+    cache.get_or_load(1, lambda: 1)
+    client.execute_command("ACL", "DELUSER", name)
+    relay.open()
+    until(lambda: cache.get_or_load(1, lambda: 1) and "password" in caplog.text)
+    for _ in range(3):
+        cache.get_or_load(1, lambda: 1)
+    (message,) = [it for it in caplog.messages if "password" in it]
+    assert "still unavailable" in message

@@ -5,6 +5,7 @@ Two jobs run in the background, and only while they have work: probes, and retri
 
 import logging
 import math
+import re
 import threading
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from time import monotonic
@@ -71,6 +72,8 @@ class Cluster:
         # The number of the connection on which a report has failed.
         self._unreported_connection = 0
         self._has_warned = False
+        # Those that were logged in this outage.
+        self._causes: set[str] = set()
 
     async def peek(self, names: Sequence[bytes]) -> list[Reply]:
         """Returns the replies of `HOARD.GET`. Raises the first error."""
@@ -187,6 +190,7 @@ class Cluster:
             self._record_success()
             return replies
         retried = Unavailable if is_repeatable else NotDone
+        latest = replies[0]
         pause = RETRY_SECONDS_MIN
         while failed := [index for index, reply in enumerate(replies) if isinstance(reply, retried)]:
             if monotonic() + pause >= deadline:
@@ -194,10 +198,11 @@ class Cluster:
             await self._runtime.sleep(pause)
             pause = min(2 * pause, RETRY_SECONDS_MAX)
             again = await self._channel.exchange(self._request([commands[it] for it in failed], is_read), deadline)
+            latest = again[0]
             for index, reply in zip(failed, again, strict=True):
                 if not (isinstance(reply, NotDone) and isinstance(replies[index], InDoubt)):
                     replies[index] = reply
-        self._record_errors(replies)
+        self._record_errors(replies, latest)
         if is_repeatable:
             self._warn_of_refusal(replies)
         return replies
@@ -209,13 +214,21 @@ class Cluster:
 
     def _record_success(self) -> None:
         if self._breaker.record_success():
+            self._causes.clear()
             log.warning("cache %s: the cluster is available again", self._settings.name)
 
-    def _record_errors(self, replies: list[Reply]) -> None:
+    def _record_errors(self, replies: list[Reply], latest: Reply) -> None:
+        """`latest` is from the last attempt; `replies` keep the error of an earlier one that is in doubt."""
         if not all(isinstance(reply, Unavailable) for reply in replies):
             self._record_success()
-        elif self._breaker.record_failure(monotonic()):
-            log.warning("cache %s: the cluster is unavailable: %s", self._settings.name, replies[0])
+            return
+        is_first = self._breaker.record_failure(monotonic())
+        # Another slot or port is not another cause.
+        cause = re.sub(r"\d+", "", str(latest))
+        if is_first or cause not in self._causes:
+            self._causes.add(cause)
+            state = "unavailable" if is_first else "still unavailable"
+            log.warning("cache %s: the cluster is %s: %s", self._settings.name, state, latest)
 
     def _warn_of_refusal(self, replies: list[Reply]) -> None:
         """Calls with a loader do not raise it."""
