@@ -252,3 +252,17 @@ def test_a_closed_cache_connects_again(connect):
     cache.close()
     connect().set(1, "new")
     assert near_hit(cache, lambda: cache.get(1)) == "new"
+
+
+@pytest.mark.parametrize(("stored", "codec"), [(b"\x811", "json"), (b"\x92", "bincode"), (b"text", "unknown")])
+def test_values_of_another_codec_cause_one_warning(connect, client, name, caplog, stored, codec):
+    cache = connect(type=int)
+    cache.set(0, 0)
+    client.set(f"{name}:0", b"\x80\xa1a")
+    assert (cache.get(0), caplog.messages) == (None, [])
+    for key in 1, 2:
+        client.set(f"{name}:{key}", stored)
+        assert cache.get_or_load(key, lambda: 7) == 7
+        cache.close()
+    (message,) = caplog.messages
+    assert f"codec {codec}, but this cache uses msgpack" in message

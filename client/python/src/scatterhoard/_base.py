@@ -3,6 +3,7 @@
 import copy
 import functools
 import os
+import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Generic, TypeAlias, TypeVar
@@ -41,6 +42,8 @@ class Process:
     def __init__(self, settings: Settings) -> None:
         self.stats = Stats()
         self.pending = PendingInvalidations(settings.pending_max)
+        self.codec_warning = threading.Lock()
+        """Locked once a value of another codec was logged."""
         self.cores: dict[object, Core] = {}
         """By event loop; `Cache` has one, under None."""
 
@@ -75,7 +78,7 @@ class BaseCache(Generic[V]):
         return self._processes.get(identity) or self._processes.setdefault(identity, Process(self._settings))
 
     def _new_core(self, process: Process, runtime: Runtime) -> Core:
-        return Core(self._settings, runtime, process.stats, process.pending)
+        return Core(self._settings, runtime, process.stats, process.pending, process.codec_warning)
 
     def _names(self, keys: Iterable[K]) -> dict[bytes, K]:
         if isinstance(keys, str | bytes):

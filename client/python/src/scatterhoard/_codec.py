@@ -18,6 +18,8 @@ else:
 CodecName: TypeAlias = Literal["msgpack", "json", "pickle"]
 
 HEADERS = {"msgpack": 0x80, "json": 0x81, "pickle": 0x84}
+# By the low bits of a header, including those of other libraries.
+CODEC_NAMES = {0: "msgpack", 1: "json", 2: "bincode", 3: "raw", 4: "pickle"}
 ZSTD, LZ4 = 0x10, 0x20
 COMPRESSED_BYTES_MIN = 2048
 # Before compression. It is also the default limit of the nodes.
@@ -88,6 +90,14 @@ class Codec:
         if len(body) != length:
             raise ValueError("wrong length")
         return body
+
+
+def codec_of(stored: bytes) -> str:
+    """Returns the name of the codec in the header, for messages."""
+    if not stored or not 0x80 <= stored[0] < 0x80 | ZSTD | LZ4:
+        return "unknown"
+    number = stored[0] & 0x0F
+    return CODEC_NAMES.get(number, f"number {number}")
 
 
 def _check_types(value: Any, decoded: Any) -> None:

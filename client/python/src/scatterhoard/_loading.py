@@ -17,7 +17,7 @@ from time import monotonic
 from typing import Any, TypeAlias
 
 from ._cluster import PENDING, STALE_SECONDS, Cluster, log, token_of
-from ._codec import Codec, Unreadable
+from ._codec import Codec, Unreadable, codec_of
 from ._outage import PendingInvalidations
 from ._runtime import Reply, Runtime, Signal
 from ._settings import Lifetime, Settings
@@ -69,12 +69,20 @@ class Call:
 class Core:
     """A cache in one process, and for asyncio in one event loop. Keys are names with their prefix."""
 
-    def __init__(self, settings: Settings, runtime: Runtime, stats: Stats, pending: PendingInvalidations) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        runtime: Runtime,
+        stats: Stats,
+        pending: PendingInvalidations,
+        codec_warning: threading.Lock,
+    ) -> None:
         self.cluster = Cluster(settings, runtime, stats, pending)
         self.near = self.cluster.near
         self.stats = stats
         self.pending = pending
         self._settings = settings
+        self._codec_warning = codec_warning
         self.runtime = runtime
         self._lock = threading.Lock()
         self._flights: dict[bytes, Flight] = {}
@@ -108,7 +116,7 @@ class Core:
                 elif reply[0] == b"negative":
                     values[name] = None
             except Unreadable as error:
-                log.debug("cache %s: a stored value is unreadable: %s", self._settings.name, error)
+                self._log_unreadable(reply[1], error)
         self.stats.cluster_hits += len(values)
         self.stats.misses += len(names) - len(values)
         return values
@@ -190,13 +198,25 @@ class Core:
         try:
             call.values[name] = None if stored is None else call.codec.decode(stored)
         except Unreadable as error:
-            log.debug("cache %s: a stored value is unreadable: %s", self._settings.name, error)
+            self._log_unreadable(stored or b"", error)
             return False
         if is_hit:
             self.stats.cluster_hits += 1
         else:
             self.stats.misses += 1
         return True
+
+    def _log_unreadable(self, stored: bytes, error: Unreadable) -> None:
+        name, own, other = self._settings.name, self._settings.codec, codec_of(stored)
+        if other != own and self._codec_warning.acquire(blocking=False):
+            log.warning(
+                "cache %s: a stored value has the codec %s, but this cache uses %s; such values are misses, and loads "
+                "replace them. Use one codec for each name of a cache",
+                name,
+                other,
+                own,
+            )
+        log.debug("cache %s: a stored value is unreadable: %s", name, error)
 
     async def _fly(self, call: Call) -> None:
         """Completes the flights of a call."""
