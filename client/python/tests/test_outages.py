@@ -1,5 +1,6 @@
 """A cache whose node does not answer."""
 
+import threading
 import time
 
 import pytest
@@ -7,7 +8,9 @@ from loads import HeldLoad, in_thread, near_hit, never
 from servers import PATIENCE, PORT, until
 
 from scatterhoard import InDoubt, NotDone, Overloaded, Unavailable
+from scatterhoard._cluster import Cluster
 from scatterhoard._outage import Breaker, PendingInvalidations
+from scatterhoard.django import ScatterhoardCache
 
 CLOSED = f"redis://127.0.0.1:{PORT + 8}"
 
@@ -159,3 +162,70 @@ def test_each_cause_of_an_outage_is_logged_once(connect, relay, client, name, ca
         cache.get_or_load(1, lambda: 1)
     (message,) = [it for it in caplog.messages if "password" in it]
     assert "still unavailable" in message
+
+
+@pytest.fixture
+def may_retry(monkeypatch):
+    """Invalidations stay pending until this event is set."""
+    event, retry = threading.Event(), Cluster._retry_pending
+
+    async def held(self):
+        while not event.is_set():
+            await self._runtime.sleep(0.01)
+        await retry(self)
+
+    monkeypatch.setattr(Cluster, "_retry_pending", held)
+    monkeypatch.setattr("scatterhoard._outage.BREAKER_PAUSE_SECONDS", 0)
+    yield event
+    event.set()
+
+
+def fail_once(relay, call):
+    relay.close()
+    with pytest.raises(Unavailable):
+        call()
+    relay.open()
+
+
+@pytest.mark.parametrize("invalidate", [lambda it: it.clear(), lambda it: it.invalidate_tag("t")])
+def test_a_pending_tag_or_prefix_hides_values_from_the_process(connect, relay, node, may_retry, invalidate):
+    cache = connect(relay.url, timeout=0.1, near_bytes=1 << 20)
+    sibling = connect([node.url(), relay.url], near_bytes=1 << 20, max_staleness=PATIENCE)
+    sibling.set(1, "old", tags=["t"])
+    near_hit(sibling, lambda: sibling.get(1))
+    fail_once(relay, lambda: invalidate(cache))
+    for it in cache, sibling:
+        assert (it.get(1), it.get_many([1]), it.get_or_load(1, lambda: "new")) == (None, {}, "new")
+    assert connect().get(1) == "old"
+    may_retry.set()
+    until(lambda: not cache.stats().pending_invalidations)
+    sibling.set(1, "newer")
+    assert sibling.get(1) == until(lambda: succeeds(lambda: cache.get(1))) == "newer"
+
+
+def test_a_load_before_a_pending_tag_is_not_shared_with_later_callers(connect, relay, node, may_retry):
+    cache, sibling = connect(relay.url, timeout=0.1), connect([node.url(), relay.url])
+    held = HeldLoad(sibling, 1, "old", tags=["t"])
+    fail_once(relay, lambda: cache.invalidate_tag("t"))
+    later = in_thread(sibling.get_or_load, 1, lambda: "new")
+    time.sleep(0.1)
+    assert (held.finish(), later.result(PATIENCE)) == ("old", "new")
+
+
+def test_django_does_not_increment_a_value_whose_removal_is_pending(relay, name, may_retry):
+    cache = ScatterhoardCache(relay.url, {"OPTIONS": {"name": name, "timeout": 0.2}})
+    until(lambda: succeeds(lambda: cache.set_many({"count": 7}) == []))
+    fail_once(relay, cache.clear)
+    with pytest.raises(ValueError, match="not found"):
+        until(lambda: succeeds(lambda: cache.incr("count")))
+
+
+def test_a_pending_invalidation_covers_only_its_keys_and_its_database():
+    own, sibling, other = (PendingInvalidations(9, frozenset({("a:1", database)})) for database in (0, 0, 1))
+    clear, delete = (b"HOARD.INVALIDATE", b"PREFIX", b"a:"), (b"DEL", b"b:1")
+    own.add([clear, delete])
+    own.publish()
+    assert [sibling.covering(name) for name in (b"a:1", b"b:1", b"b:2")] == [[clear], [delete], []]
+    assert other.covering(b"a:1") == []
+    own.withdraw()
+    assert (own.covering(b"a:1"), sibling.covering(b"a:1")) == ([clear], [])

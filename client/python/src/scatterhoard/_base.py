@@ -41,7 +41,7 @@ class Process:
 
     def __init__(self, settings: Settings) -> None:
         self.stats = Stats()
-        self.pending = PendingInvalidations(settings.pending_max)
+        self.pending = PendingInvalidations(settings.pending_max, settings.databases)
         self.codec_warning = threading.Lock()
         """Locked once a value of another codec was logged."""
         self.cores: dict[object, Core] = {}

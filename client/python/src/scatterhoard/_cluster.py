@@ -124,6 +124,12 @@ class Cluster:
         finally:
             self.near.remove(names)
 
+    async def update(self, name: bytes, commands: Sequence[Command]) -> list[Reply]:
+        """Like `write`, for commands that depend on the value of the key. Pending invalidations go first."""
+        if covering := self._pending.covering(name):
+            await self.invalidate(covering)
+        return await self.write(commands, [name])
+
     async def store(self, values: Mapping[bytes, bytes | None], lifetime: Lifetime) -> None:
         replaced = [(command, self._pending.numbers.get(command)) for command in [(b"DEL", name) for name in values]]
         await self.write([(b"HOARD.SET", name, *lifetime.arguments(it)) for name, it in values.items()], list(values))
@@ -137,6 +143,9 @@ class Cluster:
         unconfirmed = commands
         try:
             replies = await self._call(commands, self._patience)
+            if self._pending.numbers:
+                # Before a confirmation ends the hiding of near values.
+                self._forget(commands)
             unconfirmed = self._confirm(commands, numbers, replies)
         finally:
             if dropped := self._pending.add(unconfirmed):
@@ -153,20 +162,19 @@ class Cluster:
                 if not await self._retry_oldest():
                     raise InDoubt(f"{len(self._pending.numbers)} invalidations were not confirmed")
         finally:
+            # Nothing retries them any more, so they would hide the values of other caches forever.
+            self._pending.withdraw()
             await self._channel.close()
 
     async def _read(self, commands: Sequence[Command], timeout: float) -> list[Reply]:
-        """A key whose removal is pending gets the reply `PENDING`."""
-        if self._pending.numbers:
-            self._start_retries()
-            # The cluster may still have a value that is known to be old.
-            sent = [command for command in commands if not self._is_pending(command[1])]
+        """A key that a pending invalidation covers gets the reply `PENDING`."""
+        self._start_retries()
+        # The cluster may still have a value that is known to be old.
+        sent = [command for command in commands if not self._pending.covering(command[1])]
+        if len(sent) < len(commands):
             replies = dict(zip(sent, await self._call(sent, timeout, is_read=True), strict=True))
             return [replies.get(command, PENDING) for command in commands]
         return await self._call(commands, timeout, is_read=True)
-
-    def _is_pending(self, name: bytes) -> bool:
-        return (b"DEL", name) in self._pending.numbers
 
     async def _call(
         self, commands: Sequence[Command], timeout: float, *, is_read: bool = False, is_repeatable: bool = True
@@ -251,7 +259,7 @@ class Cluster:
             case _:
                 self.near.remove([command[1]])
                 return
-        if not self._is_pending(command[1]):
+        if not self._pending.covering(command[1]):
             self.near.put(command[1], stored, sent_at + seconds)
 
     def _release_late(self, commands: Sequence[Command], replies: list[Reply]) -> None:
@@ -292,7 +300,8 @@ class Cluster:
         self._start_retries()
 
     def _start_retries(self) -> None:
-        if self._pending.numbers:
+        if self._pending.numbers and not self._is_closed:
+            self._pending.publish()
             self._start(self._retrying, self._retry_pending)
 
     async def _retry_pending(self) -> None:

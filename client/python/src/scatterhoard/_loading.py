@@ -94,7 +94,7 @@ class Core:
     def get_near(self, name: bytes, codec: Codec) -> Any:
         """Returns the value, None for a missing value, or `...` if the near cache cannot answer."""
         entry = self.near.get(name, monotonic())
-        if entry is None:
+        if entry is None or self.pending.covering(name):
             return ...
         try:
             value = None if entry.stored is None else codec.decode(entry.stored)
@@ -310,6 +310,8 @@ class Core:
             await self.cluster.release(tokens)
             raise
         filled_at = next(self._ticks)
+        # The cluster accepts a fill that a pending invalidation should have voided.
+        covered = {name for name in tokens if self.pending.covering(name)}
         filled = await self.cluster.fill(tokens, values, call.lifetime)
         for name in names:
             if call.prefers_stored and name in tokens and name not in filled:
@@ -319,7 +321,8 @@ class Core:
             if not self._accept(call, name, values[name], is_hit=False):
                 raise TypeError("the result of the loader cannot be decoded after it was encoded")
             flight = call.flights[name]
-            flight.stored, flight.read_at = values[name], filled_at if name in filled else loaded_at
+            flight.stored = values[name]
+            flight.read_at = filled_at if name in filled and name not in covered else loaded_at
             self._land(call, name)
 
     async def _run_loader(self, call: Call, names: list[bytes]) -> Mapping[bytes, bytes | None]:

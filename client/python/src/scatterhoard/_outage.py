@@ -1,13 +1,18 @@
 """State for outages of the cluster: a circuit breaker, and the invalidations to retry. Time is an argument."""
 
 import itertools
+import os
 import threading
+import weakref
 from collections.abc import Iterable
 
 from ._runtime import Command
 
 BREAKER_FAILURES = 5
 BREAKER_PAUSE_SECONDS = 1.0
+
+# The pending invalidations of all open caches of this process that have any.
+_published: set["weakref.ref[PendingInvalidations]"] = set()
 
 
 class Breaker:
@@ -43,9 +48,15 @@ class Breaker:
 class PendingInvalidations:
     """Commands that the cluster has not confirmed, the oldest first."""
 
-    def __init__(self, count_max: int) -> None:
+    def __init__(self, count_max: int, databases: frozenset[tuple[str, int]] = frozenset()) -> None:
         self.numbers: dict[Command, int] = {}
         """A command gets a new number when it is added again: an attempt in flight may precede that change."""
+        # For readers, which take no lock: a command that moves to the end is briefly missing from `numbers`.
+        self._deletes: set[Command] = set()
+        self._broad: set[Command] = set()
+        self._databases = databases
+        self._pid = os.getpid()
+        self._reference = weakref.ref(self, _published.discard)
         self._count_max = count_max
         self._next_number = itertools.count()
         self._lock = threading.Lock()
@@ -59,6 +70,7 @@ class PendingInvalidations:
                     dropped += 1
                 else:
                     self.numbers[command] = next(self._next_number)
+                    (self._deletes if command[0] == b"DEL" else self._broad).add(command)
         return dropped
 
     def oldest(self, count: int) -> dict[Command, int]:
@@ -70,3 +82,34 @@ class PendingInvalidations:
         with self._lock:
             if number is not None and self.numbers.get(command) == number:
                 del self.numbers[command]
+                self._deletes.discard(command)
+                self._broad.discard(command)
+                if not self.numbers:
+                    self.withdraw()
+
+    def publish(self) -> None:
+        """Lets the commands also hide the values of the other caches in this process."""
+        with self._lock:
+            if self.numbers:
+                _published.add(self._reference)
+
+    def withdraw(self) -> None:
+        _published.discard(self._reference)
+
+    def covering(self, name: bytes) -> list[Command]:
+        """Returns the commands of this process that may remove the value of a key."""
+        if not (self._deletes or self._broad or _published):
+            return []
+        commands = self._covering(name)
+        for reference in _published.copy():
+            other = reference()
+            if other is None or other._pid != os.getpid():
+                _published.discard(reference)
+            elif other is not self and other._databases & self._databases:
+                commands += other._covering(name)
+        return commands
+
+    def _covering(self, name: bytes) -> list[Command]:
+        # Only the cluster knows the tags of a value, so a tag covers all keys.
+        commands = [it for it in self._broad.copy() if it[1] == b"TAG" or name.startswith(it[2])]
+        return [*commands, (b"DEL", name)] if (b"DEL", name) in self._deletes else commands

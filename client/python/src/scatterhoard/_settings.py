@@ -123,6 +123,8 @@ class Settings:
         self.addresses = [Address.parse(url) for url in ([urls] if isinstance(urls, str) else urls)]
         if len({address.database for address in self.addresses}) != 1:
             raise ValueError("a cache needs at least one address, and the same database in all")
+        self.databases = frozenset((address.label, address.database) for address in self.addresses)
+        """Caches that have one of these in common have the same keys."""
         self.codec = options.get("codec", "msgpack")
         self.near_bytes = _count("near_bytes", options.get("near_bytes", 0), 0)
         self.max_staleness = _seconds("max_staleness", options.get("max_staleness", 0.2))

@@ -178,4 +178,4 @@ class ScatterhoardCache(BaseCache):
 
     def _write(self, name: bytes, *commands: Command) -> Reply:
         """Returns the last reply."""
-        return run(self._core.cluster.write(commands, [name]))[-1]
+        return run(self._core.cluster.update(name, commands))[-1]
