@@ -266,3 +266,30 @@ def test_values_of_another_codec_cause_one_warning(connect, client, name, caplog
         cache.close()
     (message,) = caplog.messages
     assert f"codec {codec}, but this cache uses msgpack" in message
+
+
+def test_a_loader_that_asks_for_its_own_key_does_not_wait(connect, node):
+    cache, sibling, elsewhere = connect(), connect(), connect(node.url(1))
+
+    def load():
+        return [it.get_or_load(1, lambda: "inner") for it in (cache, sibling, elsewhere)]
+
+    def load_many(_):
+        return {2: cache.get_or_load_many([3, 4], lambda keys: dict.fromkeys(keys, "inner"))[3]}
+
+    assert in_thread(cache.get_or_load, 1, load).result(PATIENCE) == cache.get(1) == ["inner"] * 3
+    assert elsewhere.get(1) == "inner"
+    assert in_thread(cache.get_or_load_many, [2, 3], load_many).result(PATIENCE) == {2: "inner"}
+    assert cache.get_many([2, 3, 4]) == {2: "inner", 4: "inner"}
+
+
+def test_a_loader_that_always_asks_for_its_own_key_is_an_error(connect, monkeypatch):
+    monkeypatch.setattr("scatterhoard._loading.NESTED_LOADS_MAX", 2)
+    cache = connect()
+
+    def load():
+        return cache.get_or_load(1, load)
+
+    with pytest.raises(RecursionError, match="its own key"):
+        load()
+    assert cache.get_or_load(1, lambda: "value") == cache.get(1) == "value"

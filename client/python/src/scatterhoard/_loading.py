@@ -9,8 +9,9 @@ A caller completes its own flights before it waits for others, so callers with s
 """
 
 import itertools
+import os
 import threading
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from time import monotonic
@@ -34,6 +35,8 @@ POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.005, 0.05
 WAIT_LEASES_MAX = 2.5
 # Further values after their soft deadline are reloaded by later reads.
 REFRESHES_MAX = 16
+# Loads of a key inside its own loader. With asyncio each has its own task, so Python would not end a recursion.
+NESTED_LOADS_MAX = 32
 
 # True inside a loader that has a permit. Nested loads share it; otherwise they could wait for each other.
 _has_permit = ContextVar("has_permit", default=False)
@@ -64,6 +67,19 @@ class Call:
     flights: dict[bytes, Flight] = field(default_factory=dict)
     """Those that it owns and has not completed."""
     values: dict[bytes, Any] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class OuterLoad:
+    """A load whose loader has led to the running code."""
+
+    pid: int
+    databases: frozenset[tuple[str, int]]
+    names: Container[bytes]
+    """Those that wait for the loader. It is emptied, because a task that the loader starts may outlive it."""
+
+
+_outer_loads = ContextVar[tuple[OuterLoad, ...]]("outer_loads", default=())
 
 
 class Core:
@@ -142,6 +158,9 @@ class Core:
         """Returns a value or None for each of the names, which must differ. With `prefers_stored`, a value that was
         stored during the load replaces the result of the loader."""
         call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored)
+        if _outer_loads.get() and (nested := [name for name in names if self._nesting(name)]):
+            await self._load_nested(call, nested)
+            names = [name for name in names if name not in call.values]
         while names:
             try:
                 joined = self._join(call, names)
@@ -153,6 +172,22 @@ class Core:
                     self._land(call, name)
             names = [name for name, flight in joined.items() if not await self._follow(call, name, flight)]
         return call.values
+
+    def _nesting(self, name: bytes) -> int:
+        """Returns the number of loads of a key that wait for the running code."""
+        pid, databases = os.getpid(), self._settings.databases
+        return sum(name in it.names for it in _outer_loads.get() if it.pid == pid and it.databases & databases)
+
+    async def _load_nested(self, call: Call, names: list[bytes]) -> None:
+        """Loads keys that their own loader asks for. Only the outermost load has the lease, and stores its result."""
+        if max(map(self._nesting, names)) > NESTED_LOADS_MAX:
+            raise RecursionError(f"a loader of the cache {self._settings.name} keeps asking for its own key")
+        # No other caller can join these.
+        call.flights.update({name: Flight(call.started_at) for name in names})
+        try:
+            await self._load(call, {}, names)
+        finally:
+            call.flights.clear()
 
     def _detach(self, names: Iterable[bytes]) -> None:
         """Lets later callers start new flights: after a write, they could not use the results of these."""
@@ -328,11 +363,15 @@ class Core:
     async def _run_loader(self, call: Call, names: list[bytes]) -> Mapping[bytes, bytes | None]:
         self.stats.loads += 1
         start = monotonic()
+        outer = _outer_loads.get()
+        _outer_loads.set((*outer, OuterLoad(os.getpid(), self._settings.databases, call.flights)))
         try:
             values = await call.loader(names)
         except Exception:
             self.stats.load_failures += 1
             raise
+        finally:
+            _outer_loads.set(outer)
         if (seconds := monotonic() - start) > self._settings.lease:
             log.warning("cache %s: a load of %.1f s is not cached; raise `lease`", self._settings.name, seconds)
         return values

@@ -59,7 +59,8 @@ class Cache(BaseCache[V]):
 
         Of all concurrent callers in all processes, one calls its loader. An exception reaches the callers in this
         process, and is not stored. None is stored for `not_found_ttl`. If the cluster is unavailable, the result is
-        not stored, and `Overloaded` is raised if too many loaders are running.
+        not stored, and `Overloaded` is raised if too many loaders are running. If a loader asks for its own key, the
+        inner loader runs at once, and its result is not stored.
         """
         name = self._prefix + encode_key(key)
         value: R = self._last_core.get_near(name, self._codec)
