@@ -19,6 +19,16 @@ async def title(id: int) -> str:
     return str(id)
 
 
+@names.cached
+def bare(id: int) -> str:
+    return str(id)
+
+
+@async_names.cached
+async def async_bare(id: int) -> str:
+    return str(id)
+
+
 class Shop:
     @untyped.cached(key=lambda self, id: id)
     def count(self, id: int) -> int:
@@ -28,6 +38,8 @@ class Shop:
 async def use() -> None:
     assert_type(user(17, language="de"), list[str])
     assert_type(user.invalidate(id=17), bool)
+    assert_type(bare(1), str)
+    assert_type(await async_bare(1), str)
     assert_type(await title(1), str)
     assert_type(await title.invalidate(1), bool)
     assert_type(Shop().count(1), int)

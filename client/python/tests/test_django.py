@@ -89,5 +89,5 @@ def test_a_user_needs_only_the_documented_rules(node, client, name):
 
 
 def test_an_unknown_option_is_named(backend):
-    with pytest.raises(ImproperlyConfigured, match="CLIENT_CLASS"):
+    with pytest.raises(ImproperlyConfigured, match="CLIENT_CLASS; there are name, soft_ttl,"):
         backend(CLIENT_CLASS="x")

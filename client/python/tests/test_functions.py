@@ -251,3 +251,23 @@ def test_the_end_of_an_event_loop_releases_its_leases(node, name, cache):
     assert asyncio.run(main()).cancelled()
     with node.client() as client:
         assert client.execute_command("HOARD.GET", f"{name}:1") == [b"miss"]
+
+
+def test_the_decorator_needs_no_parentheses(cache, node, name):
+    calls, async_cache = [], AsyncCache(node.url(), name, **PATIENT)
+
+    @cache.cached
+    def double(number):
+        calls.append(number)
+        return 2 * number
+
+    @async_cache.cached
+    async def triple(number):
+        calls.append(number)
+        return 3 * number
+
+    async def use():
+        async with async_cache:
+            return [await triple(2), await triple(2)]
+
+    assert (double(1), double(1), asyncio.run(use()), calls) == (2, 2, [6, 6], [1, 2])

@@ -131,3 +131,18 @@ def test_a_field_that_would_lose_its_type_is_an_error(kind):
     assert codec.decode(codec.encode(kind({"sizes": (1, 2)}))) == kind({"sizes": [1, 2]})
     with pytest.raises(TypeError, match="Decimal: it would be read as str"):
         codec.encode(kind({"price": Decimal(1)}))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value", "advice"),
+    [
+        (Any, OFFER, "name its type"),
+        (Order, {"details": {}}, "declared type, Order, agree"),
+        (Order | None, {"other": 1}, r"declared type, .*Order \| None, agree"),
+        (Any, 2**70, "store the number as text"),
+        (Any, [object()], "convert it to plain data"),
+    ],
+)
+def test_the_advice_for_a_rejected_value_fits_its_cause(kind, value, advice):
+    with pytest.raises(TypeError, match=advice):
+        Codec("msgpack", kind).encode(value)

@@ -102,6 +102,15 @@ def by_key(keys: Mapping[bytes, K], values: Mapping[bytes, V | None]) -> dict[K,
     return {key: value for name, key in keys.items() if (value := values.get(name)) is not None}
 
 
+def decorate_now_or_later(decorate: Callable[[Any], Any], function: object) -> Any:
+    """For `@cached` and `@cached(...)`."""
+    if function is None:
+        return decorate
+    if not callable(function):
+        raise TypeError(f"the options of `cached` need their names, as in cached(ttl=60); got {function!r}")
+    return decorate(function)
+
+
 class Decoration:
     """The arguments of `cached`, for one function."""
 

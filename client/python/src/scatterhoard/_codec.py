@@ -25,8 +25,6 @@ COMPRESSED_BYTES_MIN = 2048
 # Before compression. It is also the default limit of the nodes.
 VALUE_BYTES_MAX = 64 << 20
 
-ADVICE = "name its type with `type=` or a return annotation, or use codec='pickle'"
-
 
 class Unreadable(Exception):
     """Stored bytes are not a value of this codec and type. A cache treats them as a miss."""
@@ -39,6 +37,7 @@ class Codec:
         if name not in HEADERS:
             raise ValueError(f"codec must be one of {', '.join(HEADERS)}, not {name!r}")
         self._header = HEADERS[name]
+        self._type = value_type
         self._keeps_types = name == "pickle"
         self._dump: Callable[[Any], bytes]
         self._load: Callable[[bytes], Any]
@@ -72,12 +71,22 @@ class Codec:
     def _dump_checked(self, value: Any) -> bytes:
         try:
             body = self._dump(value)
+        except (TypeError, OverflowError, msgspec.MsgspecError) as error:
+            advice = "store the number as text" if isinstance(error, OverflowError) else "convert it to plain data"
+            raise _rejection(value, error, advice) from error
+        try:
             decoded = self._load(body)
         except (TypeError, OverflowError, msgspec.MsgspecError) as error:
-            raise TypeError(f"cannot cache this {type(value).__qualname__}: {error}; {ADVICE}") from error
+            raise _rejection(value, error, self._advice()) from error
         if decoded != value:
-            _check_types(value, decoded)
+            _check_types(value, decoded, self._advice())
         return body
+
+    def _advice(self) -> str:
+        if self._type is Any:
+            return "name its type with `type=` or a return annotation"
+        declared = self._type.__qualname__ if isinstance(self._type, type) else self._type
+        return f"make the value and its declared type, {declared}, agree"
 
     def _decompress(self, stored: bytes) -> bytes:
         length = int.from_bytes(stored[1:5], "little")
@@ -100,20 +109,23 @@ def codec_of(stored: bytes) -> str:
     return CODEC_NAMES.get(number, f"number {number}")
 
 
-def _check_types(value: Any, decoded: Any) -> None:
+def _rejection(value: Any, cause: object, advice: str) -> TypeError:
+    return TypeError(f"cannot cache this {type(value).__qualname__}: {cause}; {advice}, or use codec='pickle'")
+
+
+def _check_types(value: Any, decoded: Any, advice: str) -> None:
     """Rejects a value with a part that has lost its type, such as a dataclass that became a dict. Tuples may become
     lists, as in JSON."""
     if type(value) in (list, tuple) and isinstance(decoded, list | tuple):
         for part, decoded_part in zip(value, decoded, strict=False):
-            _check_types(part, decoded_part)
+            _check_types(part, decoded_part, advice)
     elif isinstance(value, dict) and isinstance(decoded, dict):
-        _check_types(list(value.items()), list(decoded.items()))
+        _check_types(list(value.items()), list(decoded.items()), advice)
     elif type(value) is not type(decoded) and value != decoded:
-        old, new = type(value).__qualname__, type(decoded).__qualname__
-        raise TypeError(f"cannot cache this {old}: it would be read as {new}; {ADVICE}")
+        raise _rejection(value, f"it would be read as {type(decoded).__qualname__}", advice)
     elif type(value) is type(decoded):
         for name in _field_names(value):
-            _check_types(getattr(value, name, None), getattr(decoded, name, None))
+            _check_types(getattr(value, name, None), getattr(decoded, name, None), advice)
 
 
 def _field_names(value: Any) -> Iterable[str]:

@@ -114,8 +114,7 @@ class Lifetime:
 
 class Settings:
     def __init__(self, urls: str | Sequence[str], name: str, options: Options) -> None:
-        if unknown := options.keys() - Options.__annotations__.keys():
-            raise TypeError(f"unknown option {min(unknown)}; there are {', '.join(Options.__annotations__)}")
+        check_options(options, ["type", *Options.__annotations__])
         if not name or ":" in name:
             raise ValueError(f"the name of a cache must not be empty or contain ':', but is {name!r}")
         self.name = name
@@ -157,9 +156,17 @@ class Settings:
         return Lifetime(hard, soft, default.not_found_ttl, default.jitter, encoded)
 
 
+def check_options(given: Iterable[str], known: Sequence[str]) -> None:
+    if unknown := set(given).difference(known):
+        raise TypeError(f"unknown option {min(unknown)}; there are {', '.join(known)}")
+
+
 def encode_tags(tags: Tags) -> list[bytes]:
     if isinstance(tags, str | bytes):
         raise TypeError(f"tags must be a list, as in tags=[{tags!r}]")
+    if not isinstance(tags, Iterable):
+        advice = "; only `cached` takes a function" if callable(tags) else ""
+        raise TypeError(f"tags must be a list, not {type(tags).__qualname__}{advice}")
     encoded = [tag.encode() if isinstance(tag, str) else tag for tag in tags]
     if not all(isinstance(tag, bytes) for tag in encoded):
         raise TypeError("a tag must be a str or bytes")

@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, overload
 
-from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, encode
+from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, encode
 from ._cluster import PATIENT_TIMEOUTS
 from ._codec import Codec
 from ._functions import CachedFunction
@@ -102,6 +102,10 @@ class AsyncCache(BaseCache[V]):
     async def clear(self) -> None:
         await self._run(self._core().clear())
 
+    @overload
+    def cached(self, function: Callable[P, Awaitable[R]], /) -> CachedFunction[P, Async[R], Async[bool]]: ...
+
+    @overload
     def cached(
         self,
         *,
@@ -111,7 +115,20 @@ class AsyncCache(BaseCache[V]):
         key: Callable[..., object] | None = None,
         name: str | None = None,
         type: Any = None,
-    ) -> Callable[[Callable[P, Awaitable[R]]], CachedFunction[P, Async[R], Async[bool]]]:
+    ) -> Callable[[Callable[P, Awaitable[R]]], CachedFunction[P, Async[R], Async[bool]]]: ...
+
+    def cached(
+        self,
+        function: Callable[..., Any] | None = None,
+        /,
+        *,
+        ttl: Ttl = ...,
+        soft_ttl: Ttl = ...,
+        tags: FunctionTags = (),
+        key: Callable[..., object] | None = None,
+        name: str | None = None,
+        type: Any = None,
+    ) -> Any:
         def decorate(function: Callable[P, Awaitable[R]]) -> CachedFunction[P, Async[R], Async[bool]]:
             if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
                 raise TypeError(f"{function!r} is not async; use Cache")
@@ -135,7 +152,7 @@ class AsyncCache(BaseCache[V]):
             call.__dict__["invalidate"] = invalidate
             return cast("CachedFunction[P, Async[R], Async[bool]]", call)
 
-        return decorate
+        return decorate_now_or_later(decorate, function)
 
     async def aclose(self) -> None:
         """Like `Cache.close`, for the running event loop. Cancels the work in the background."""

@@ -5,7 +5,7 @@ import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
-from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, encode
+from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, encode
 from ._codec import Codec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
@@ -116,6 +116,10 @@ class Cache(BaseCache[V]):
         """Like `delete`, for all values of this cache. The cluster examines every key of the database."""
         run(self._core().clear())
 
+    @overload
+    def cached(self, function: Callable[P, R], /) -> CachedFunction[P, R, bool]: ...
+
+    @overload
     def cached(
         self,
         *,
@@ -125,7 +129,20 @@ class Cache(BaseCache[V]):
         key: Callable[..., object] | None = None,
         name: str | None = None,
         type: Any = None,
-    ) -> Callable[[Callable[P, R]], CachedFunction[P, R, bool]]:
+    ) -> Callable[[Callable[P, R]], CachedFunction[P, R, bool]]: ...
+
+    def cached(
+        self,
+        function: Callable[..., Any] | None = None,
+        /,
+        *,
+        ttl: Ttl = ...,
+        soft_ttl: Ttl = ...,
+        tags: FunctionTags = (),
+        key: Callable[..., object] | None = None,
+        name: str | None = None,
+        type: Any = None,
+    ) -> Any:
         """Decorates a function with `get_or_load`.
 
         `key` and `tags` may be functions of the same arguments; the result of `key` replaces the arguments in the key.
@@ -154,7 +171,7 @@ class Cache(BaseCache[V]):
             call.__dict__["invalidate"] = invalidate
             return cast("CachedFunction[P, R, bool]", call)
 
-        return decorate
+        return decorate_now_or_later(decorate, function)
 
     def close(self) -> None:
         """Closes the connection; a later call opens another. Raises `InDoubt` if invalidations remain unconfirmed."""

@@ -2,8 +2,8 @@
 
     CACHES = {"default": {"BACKEND": "scatterhoard.django.ScatterhoardCache", "LOCATION": "redis://localhost:6379/1"}}
 
-`LOCATION` may be a list, or have several URLs with commas between them. `OPTIONS` are those of `Cache`, and its `name`,
-by default "django".
+`LOCATION` may be a list, or have several URLs with commas between them. `OPTIONS` are those of `Cache` except `ttl`
+and `type`, and its `name`, by default "django".
 """
 
 import re
@@ -18,7 +18,7 @@ from ._codec import Codec
 from ._keys import encode_key
 from ._loading import Core
 from ._runtime import Command, Reply
-from ._settings import Lifetime, milliseconds
+from ._settings import Lifetime, Options, check_options, milliseconds
 from ._stats import Stats
 from ._threads import run
 from .cache import Cache
@@ -31,6 +31,7 @@ redis.call('INCRBY', KEYS[1], ARGV[1])
 return redis.call('GET', KEYS[1])
 """
 INTEGER = re.compile(rb"-?[0-9]{1,19}")
+OPTIONS = ["name", *(option for option in Options.__annotations__ if option != "ttl")]
 
 # Django creates a backend for each thread and async context. They share the connection, the loads and the near cache.
 _caches: dict[str, Cache[Any]] = {}
@@ -58,6 +59,7 @@ class ScatterhoardCache(BaseCache):
             raise ImproperlyConfigured("use TIMEOUT in place of the option ttl")
         identity = repr((urls, sorted(options.items())))
         try:
+            check_options(options, OPTIONS)
             self._cache = _caches.get(identity) or _caches.setdefault(identity, Cache(urls, **options))
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f"invalid settings of a Scatterhoard cache: {error}") from error
