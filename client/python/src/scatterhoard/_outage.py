@@ -56,7 +56,7 @@ class PendingInvalidations:
         self._broad: set[Command] = set()
         self._databases = databases
         self._pid = os.getpid()
-        self._reference = weakref.ref(self, _published.discard)
+        self._reference = weakref.ref(self)
         self._count_max = count_max
         self._next_number = itertools.count()
         self._lock = threading.Lock()
