@@ -108,6 +108,7 @@ class AsyncCache(BaseCache[V]):
     @overload
     def cached(
         self,
+        /,
         *,
         ttl: Ttl = ...,
         soft_ttl: Ttl = ...,

@@ -122,6 +122,7 @@ class Cache(BaseCache[V]):
     @overload
     def cached(
         self,
+        /,
         *,
         ttl: Ttl = ...,
         soft_ttl: Ttl = ...,
