@@ -71,3 +71,20 @@ fn each_leader_estimates_the_hit_ratio_for_the_memory_of_all_its_replicas() {
         assert_eq!(estimate(&mut cluster, node, 2.0), None, "after {command}");
     }
 }
+
+#[test]
+fn reports_of_near_hits_are_no_samples() {
+    let builder = Cluster::builder(3).partitions(1).near_reads();
+    let mut cluster = builder.maxmemory(64 << 20, Policy::AllKeysLru).build(611);
+    cluster.wait_stable();
+    cluster.wait(5 * SECOND);
+    let leader = cluster.leader_of("k");
+    let reader = cluster.open_connection(1 + leader % 3, Port::AnyKey);
+    // Their loads are too few for an estimate, but one report of each per second would be enough.
+    cluster.send_command_per_key(&reader, 0..100, set);
+    for _ in 0..75 {
+        cluster.send_command_per_key(&reader, 0..100, |key| format!("GET key:{key}"));
+        cluster.wait(SECOND / 5);
+    }
+    assert_eq!(estimate(&mut cluster, leader, 1.0), None);
+}

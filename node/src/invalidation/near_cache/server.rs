@@ -208,7 +208,10 @@ impl ServedLoad<'_> {
                 continue;
             }
             if self.load.is_report() {
-                let _used = store.read(slot, &Read::Get { key }, time);
+                // Unlike `GET`, it is no read for the estimate of the hit ratio. But it would count under every policy.
+                if !self.core.shared.settings.policy().ignores_reads() {
+                    let _used = store.read(slot, &Read::Touch { keys: vec![&key[..]] }, time);
+                }
                 loaded.push(LoadedValue::Unavailable);
                 continue;
             }
