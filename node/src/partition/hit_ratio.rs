@@ -51,11 +51,14 @@ impl HitRatios {
         let evicts = self.observed.lock().limit.is_some();
         evicts.then(|| self.estimator.lock().curve())
     }
+}
 
-    /// `CONFIG RESETSTAT`.
-    pub(crate) fn reset(&self) {
-        self.estimator.lock().reset_counts();
+/// `CONFIG RESETSTAT`. Also drops the reads that the stores have counted since the last update.
+pub(crate) fn reset(core: &PartitionContext) {
+    if let Some(map) = core.shared.cluster_map.newest() {
+        update(core, &map);
     }
+    core.hit_ratios.estimator.lock().reset_counts();
 }
 
 /// Collects the reads of the led partitions, and follows changes of leaders and settings. Called twice in a second.

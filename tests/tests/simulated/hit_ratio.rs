@@ -88,3 +88,15 @@ fn reports_of_near_hits_are_no_samples() {
     }
     assert_eq!(estimate(&mut cluster, leader, 1.0), None);
 }
+
+#[test]
+fn a_reset_also_drops_the_latest_reads() {
+    let mut cluster = Cluster::builder(1).maxmemory(2 << 20, Policy::AllKeysLru).build(612);
+    cluster.wait(5 * SECOND);
+    for (lines, has_reads) in [("GET a\nGET b", true), ("GET a\nGET b\nCONFIG RESETSTAT", false)] {
+        cluster.send_once(1, lines);
+        cluster.wait(2 * SECOND);
+        let reads = cluster.metric_text(1, "hoard_estimated_reads").expect("the node evicts");
+        assert_eq!(reads.parse::<f64>().unwrap() > 0.0, has_reads, "{reads}");
+    }
+}

@@ -155,7 +155,7 @@ impl ConnectionState {
             ConfigCommand::ResetStat => {
                 self.core.shared.stats.reset();
                 self.core.partitions.defrag.lock().reset_counts();
-                self.core.partitions.hit_ratios.reset();
+                crate::partition::hit_ratio::reset(&self.core.partitions);
                 reply.ok();
             }
             ConfigCommand::Rewrite => {
