@@ -4,6 +4,8 @@
 //! a snapshot, which needs the same lock, so it gets all these writes. The log is still used while a tracking client
 //! or a near cache listens, and to invalidate tags: they depend on log indexes. Files and backups need it, too.
 
+use std::sync::atomic::Ordering;
+
 use scatterhoard_replication::failpoints::{self, TraceEvent};
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{EvictionSlice, LogEntry, OpError, Reply, Store, Victim, Write};
@@ -17,9 +19,6 @@ use crate::peer::forward::Fence;
 
 /// Maximum estimated cost of a write to collections that is executed at once.
 const WORK_BYTES_MAX: usize = 64 << 10;
-
-/// A write evicts for an excess up to this size. The proposer removes a larger one, with pauses between its slices.
-const EXCESS_BYTES_MAX: u64 = 1 << 20;
 
 impl Partition {
     /// Returns true if no other replica can get the state of this locked store, or lead.
@@ -61,17 +60,20 @@ impl Partition {
         Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
     }
 
-    /// Evicts one slice at once, as the proposer would. Returns true if this ends the excess. Otherwise the writes of a full
-    /// node would all be queued, and their values copied twice more.
+    /// Evicts twice what was added since the last call, in one slice at most. Returns true if the excess has not grown.
+    /// Otherwise the writes of a full node would all be queued, their values copied twice more, and outrun the proposer.
     #[cold]
     fn make_room(&self, core: &PartitionContext, store: &mut Store) -> bool {
         let (policy, excess_bytes) =
             (core.shared.settings.policy(), self.memory.pressure().excess_bytes);
         let Some(score_min) = self.demands.score_min(policy) else { return false };
-        if excess_bytes > EXCESS_BYTES_MAX || self.demands.must_wait() {
+        if self.demands.must_wait() {
             return false;
         }
-        let bytes = excess_bytes + EVICT_BYTES_MIN;
+        let left_bytes = self.demands.excess_bytes_left.load(Ordering::Relaxed);
+        let margin_bytes = if left_bytes == 0 { EVICT_BYTES_MIN } else { 1 };
+        let added_bytes = excess_bytes.saturating_sub(left_bytes);
+        let bytes = excess_bytes.min(added_bytes.saturating_mul(2)).saturating_add(margin_bytes);
         let slice = EvictionSlice { bytes, bytes_min: 0, keys_count_max: EVICT_KEYS_COUNT_MAX };
         // No use of a key may be later than this time.
         let time = self.time(Instant::now()).max(store.stamp());
@@ -88,7 +90,9 @@ impl Partition {
         });
         failpoints::emit(|| TraceEvent::Evicted { group: self.group.spec().incarnation() });
         core.shared.stats.evicted(victims.len() as u64);
-        self.memory.pressure().excess_bytes == 0
+        let excess_bytes = self.memory.pressure().excess_bytes;
+        self.demands.excess_bytes_left.store(excess_bytes, Ordering::Relaxed);
+        excess_bytes <= left_bytes
     }
 
     /// Applies an entry at once, while no other one is in progress. `None`: it must be proposed.

@@ -1,6 +1,7 @@
 //! The leader's part of node-wide eviction: records the demands of the nodes that lack memory, and answers with samples.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -108,6 +109,8 @@ pub(crate) struct Demands {
     order: Mutex<Option<(Instant, u64)>>,
     /// Shared by all nodes that ask at about the same time.
     sample: Mutex<Option<(Instant, Policy, Sample)>>,
+    /// The excess after the last eviction within a write.
+    pub(crate) excess_bytes_left: AtomicU64,
 }
 
 struct ReceivedDemand {
