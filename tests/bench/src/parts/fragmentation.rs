@@ -87,12 +87,19 @@ pub(super) fn under_load(setup: &Setup, section: &mut Section) -> anyhow::Result
 
 fn send(client: &mut Client, mut commands: impl Iterator<Item = String>) -> anyhow::Result<()> {
     loop {
-        let pipeline: Vec<_> = commands.by_ref().take(PIPELINE_COUNT).collect();
+        let pipeline: Vec<_> =
+            commands.by_ref().take(PIPELINE_COUNT).map(|it| as_array(&it)).collect();
         if pipeline.is_empty() {
             return Ok(());
         }
         client.call(&pipeline)?;
     }
+}
+
+/// Without the last line break. Redis keeps the spare capacity of an inline argument, which doubles the size of a value.
+fn as_array(command: &str) -> String {
+    let words = Vec::from_iter(command.split(' ').map(|it| format!("${}\r\n{it}", it.len())));
+    format!("*{}\r\n{}", words.len(), words.join("\r\n"))
 }
 
 fn fragment(cluster: &System, count: u64) -> anyhow::Result<()> {
