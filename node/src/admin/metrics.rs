@@ -35,11 +35,8 @@ pub(crate) fn text(core: &AdminContext) -> String {
     let stats = &core.shared.stats;
     page.family("hoard_build_info", "gauge", "Build of this node.");
     page.labelled("hoard_build_info", &[("version", VERSION), ("name", &core.shared.name)], 1);
-    page.gauge(
-        "hoard_uptime_seconds",
-        "Seconds since start.",
-        core.shared.started.elapsed().as_secs(),
-    );
+    let uptime = core.shared.started.elapsed();
+    page.gauge("hoard_uptime_seconds", "Seconds since start.", uptime.as_secs());
     ready(&mut page, core);
     if let Some(map) = &map {
         cluster(&mut page, core, map);
