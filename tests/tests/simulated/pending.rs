@@ -156,7 +156,7 @@ fn eviction_and_flushes_do_not_affect_pending_writes() {
     assert_eq!(cluster.send_command(&connection, "DBSIZE"), "0");
     assert_eq!(cluster.send_command(&connection, &format!("EXISTS {bucket}")), "0");
     let queues = cluster.send_command(&connection, "HOARD.QUEUES");
-    assert!(queues.contains("Integer(100)"), "{queues}");
+    assert!(queues.contains("rows 100 "), "{queues}");
     assert_eq!(write_batch(&mut cluster, &nodes, bucket), 100);
 }
 

@@ -105,7 +105,7 @@ fn joined_restarted_and_reconnected_nodes_learn_subscriptions_and_settings() {
     for node in [2, 3, joined] {
         assert_eq!(send(&mut cluster, node, "PUBLISH c m"), "1");
         let setting = send(&mut cluster, node, "CONFIG GET notify-keyspace-events");
-        assert!(setting.contains(&format!("{:?}", b"xE")), "{setting}");
+        assert_eq!(setting, "[notify-keyspace-events xE]");
     }
     assert_eq!(payloads(&mut cluster, &subscriber), ["m"; 3]);
 }
