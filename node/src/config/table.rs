@@ -410,12 +410,6 @@ declare_settings! {
         tls_key: Option<PathBuf> = None,
         /// PEM file with the authorities that issue the certificates of clients.
         tls_client_ca: Option<PathBuf> = None,
-        /// Folder with more such authorities, under the names that `openssl rehash` gives.
-        tls_client_ca_dir: Option<PathBuf> = None,
-        /// PEM file from which a `tls_cert` without a chain gets its intermediate authorities.
-        tls_issuers: Option<PathBuf> = None,
-        /// Folder with more such authorities, under the names that `openssl rehash` gives.
-        tls_issuers_dir: Option<PathBuf> = None,
         /// Initial rule for plain clients. `None`: TLS is required if there is a `tls_cert`.
         tls: Option<Requirement> = None => {
             format: RequiredByDefault,
@@ -563,6 +557,12 @@ declare_settings! {
             },
             config_get: ["any-key-order"],
         },
+        /// Folder with more authorities of clients, under the names that `openssl rehash` gives.
+        tls_client_ca_dir: Option<PathBuf> = None,
+        /// PEM file from which a `tls_cert` without a chain gets its intermediate authorities.
+        tls_issuers: Option<PathBuf> = None,
+        /// Folder with more authorities of clients, under the names that `openssl rehash` gives.
+        tls_issuers_dir: Option<PathBuf> = None,
         /// The roles that the any-key ports report to clients.
         roles: Roles = Roles::AllMasters => {
             format: OneOf(&[Roles::AllMasters, Roles::OneMaster], Roles::name),
