@@ -561,7 +561,7 @@ declare_settings! {
         tls_client_ca_dir: Option<PathBuf> = None,
         /// PEM file from which a `tls_cert` without a chain gets its intermediate authorities.
         tls_issuers: Option<PathBuf> = None,
-        /// Folder with more authorities of clients, under the names that `openssl rehash` gives.
+        /// Folder with more intermediate authorities, under the names that `openssl rehash` gives.
         tls_issuers_dir: Option<PathBuf> = None,
         /// The roles that the any-key ports report to clients.
         roles: Roles = Roles::AllMasters => {
