@@ -2,7 +2,7 @@
 //!
 //! A source reads keys, and passes them to the `sink` in the forms of `record`. The sink knows nothing about their
 //! origin, and writes them with ordinary commands, so the nodes of the target may have any release. Sources are a running
-//! server (`source`), the files of one ([`mod@file`]), and backups. Each key that the source has from the start to the end is
+//! server (`source`), the files of one (`file`), and backups. Each key that the source has from the start to the end is
 //! either written or listed in the `report`; otherwise the transfer fails. `follow` also copies later changes, and
 //! `verify` compares both sides.
 
