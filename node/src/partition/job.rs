@@ -78,6 +78,7 @@ impl BackgroundJob {
     }
 
     /// Time since the start of the job, if there is one.
+    #[inline]
     pub(crate) fn elapsed(&self) -> Option<Duration> {
         if !self.exists.load(Ordering::Relaxed) {
             return None;

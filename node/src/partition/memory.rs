@@ -179,6 +179,7 @@ impl NodeMemory {
 
 impl ReplicaMemory {
     /// Records the memory use of the replica. Called with its store locked, after each change.
+    #[inline]
     pub(crate) fn update(&self, store: &Store) {
         let usage = store.usage();
         let volatile_count = usage.expires_count + usage.negatives_count;
@@ -196,6 +197,7 @@ impl ReplicaMemory {
     }
 
     /// As [`Self::update`], after the store has adjusted to the eviction policy of the node.
+    #[inline]
     pub(crate) fn follow_policy(&self, store: &mut Store) {
         store.follow_policy(self.settings().policy());
         self.update(store);

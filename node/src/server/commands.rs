@@ -238,6 +238,7 @@ impl ConnectionState {
     }
 
     /// Returns an error if the client may not use this command.
+    #[inline]
     pub(super) fn check_allowed(
         &self,
         spec: &'static CommandSpec,
@@ -293,6 +294,7 @@ impl ConnectionState {
     }
 
     /// Counts a call, which has this position in the request buffer.
+    #[inline]
     pub(super) fn count_call(&mut self, spec: &'static CommandSpec, request: Range<usize>) {
         let at = match self.last {
             Some((last, at)) if std::ptr::eq(last, spec) => at,
