@@ -1,7 +1,7 @@
 //! Eviction (LRU, LFU, random, TTL, [adaptive](super::adaptive)): chooses the keys to remove when `maxmemory` is reached.
 //! The leader calls it and logs the result.
 //!
-//! It draws a pool of sixteen keys for each victim, and takes those with the highest scores. Redis (`evict.c`) samples
+//! It draws a pool of eight keys for each victim, and takes those with the highest scores. Redis (`evict.c`) samples
 //! five keys for each evicted key, but each of them costs a memory latency, while those of a pool overlap.
 
 use std::collections::{BTreeSet, BinaryHeap};
@@ -18,13 +18,13 @@ use crate::{Store, UnixMillis};
 
 /// Number of keys in a sample.
 const SAMPLES_COUNT: usize = 64;
-/// Number of keys in a pool for each victim, and in the smallest pool.
-const POOL_KEYS_PER_VICTIM: usize = 16;
-const POOL_KEYS_MIN: usize = 128;
+/// Number of keys in a pool for each victim. Twice as many give the same hit ratios on traces, at twice the cost.
+const POOL_KEYS_PER_VICTIM: usize = 8;
+/// The smallest pools. The search starts with the second, and returns to the first after each pool with a victim: that one
+/// only completes a slice. It ends after the last: nearly all keys are taken, or not cold enough.
+const POOL_KEYS_MIN: [usize; 5] = [32, 128, 256, 256, 256];
 /// More victims come from several pools, so that the tables of a pool stay in the processor's caches.
 const POOL_VICTIMS_MAX: usize = 32;
-/// The search ends after this many pools in a row without a victim: nearly all keys are taken, or not cold enough.
-const EMPTY_POOLS_MAX: usize = 4;
 /// Number of items that are loaded ahead of the one that is scored. Large items are aligned to pages, so their headers
 /// compete for the same few lines of the first cache.
 const PREFETCHED_ITEMS: usize = 8;
@@ -236,28 +236,29 @@ impl Store {
         let candidates = Candidates::new(self, policy.eligible());
         let key_bytes = self.average_key_bytes().max(1);
         let (mut victims, mut chosen, mut freed_bytes) = (Vec::new(), BTreeSet::new(), 0);
-        let mut empty_pools = 0;
-        while victims.len() < candidates.count && empty_pools < EMPTY_POOLS_MAX {
+        let mut attempt = 1;
+        while victims.len() < candidates.count
+            && let Some(&count_min) = POOL_KEYS_MIN.get(attempt)
+        {
             let wanted =
                 slice.missing_count(victims.len(), freed_bytes, key_bytes).min(POOL_VICTIMS_MAX);
             if wanted == 0 {
                 break;
             }
-            let pool_count =
-                (wanted * POOL_KEYS_PER_VICTIM).max(POOL_KEYS_MIN).min(candidates.count);
+            let pool_count = (wanted * POOL_KEYS_PER_VICTIM).max(count_min).min(candidates.count);
             let pool = candidates.pool(pool_count, random);
             let scores = self.scores(policy, &pool, now).zip(0_usize..);
             let mut cold: BinaryHeap<_> = scores.filter(|&(score, _)| score >= score_min).collect();
             // A pool that is too small gives fewer victims, not worse ones.
             let end = victims.len() + (wanted * pool.len()).div_ceil(pool_count);
-            empty_pools += 1;
+            attempt += 1;
             while victims.len() < end
                 && slice.missing_count(victims.len(), freed_bytes, key_bytes) > 0
                 && let Some((_, index)) = cold.pop()
             {
                 let (at, item) = pool[index];
                 if chosen.insert(item.address()) {
-                    empty_pools = 0;
+                    attempt = 0;
                     freed_bytes += item.bytes() as u64;
                     victims.push(Victim { slot: self.slot_at(at), key: item.key().to_vec() });
                 }
