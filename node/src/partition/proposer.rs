@@ -137,7 +137,7 @@ pub(crate) async fn serve(
             Box::pin(seal::log_seal(&partition, batches.remove(at))).await;
             continue;
         }
-        if partition.demands.must_wait()
+        if partition.demands.must_wait(&partition.memory)
             && waiting_since.get_or_insert_with(Instant::now).elapsed() < EVICT_WAIT_MAX
         {
             let no_writes = (&mut Vec::new(), &mut Jobs::default());

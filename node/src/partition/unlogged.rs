@@ -67,7 +67,7 @@ impl Partition {
         let (policy, excess_bytes) =
             (core.shared.settings.policy(), self.memory.pressure().excess_bytes);
         let Some(score_min) = self.demands.score_min(policy) else { return false };
-        if self.demands.must_wait() {
+        if self.demands.must_wait(&self.memory) {
             return false;
         }
         let left_bytes = self.demands.excess_bytes_left.load(Ordering::Relaxed);

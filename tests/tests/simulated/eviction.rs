@@ -195,6 +195,43 @@ fn a_fast_writer_waits_for_the_eviction_of_small_keys_in_another_partition() {
 }
 
 #[test]
+fn the_writes_of_a_full_sole_replica_do_not_wait_for_the_evictor() {
+    let builder = Cluster::builder(1).partitions(1);
+    let mut cluster = builder.maxmemory(LIMIT_BYTES, Policy::AllKeysAdaptive).build(3212);
+    let connections: Vec<_> = (0..20).map(|_| connect(&mut cluster, 1, 0)).collect();
+    let (value, mut keys) = ("v".repeat(4000), 0..);
+    let mut durations = Vec::new();
+    for _ in 0..80 {
+        let started = cluster.elapsed();
+        // The short write evicts, so the evictor hardly ever sees an excess.
+        let pair = |key| format!("SET key:{key} {value}\nSET short v");
+        let mut pipeline = || Vec::from_iter(keys.by_ref().take(20).map(pair)).join("\n");
+        let tasks: Vec<_> =
+            connections.iter().map(|it| cluster.spawn_command(it, &pipeline())).collect();
+        for task in &tasks {
+            assert!(cluster.wait_task(task).lines().all(|reply| reply == "OK"));
+        }
+        durations.push(cluster.elapsed() - started);
+    }
+    // In simulated time, which passes only in the network and in waits. The first round finds free memory.
+    assert!(durations.iter().all(|&it| it < durations[0] + SECOND / 50), "{durations:?}");
+    assert!(used_bytes(&mut cluster, 1) <= LIMIT_BYTES);
+}
+
+#[test]
+fn a_sole_replica_reaches_a_much_lower_limit_while_it_is_written() {
+    let builder = Cluster::builder(1).partitions(1);
+    let mut cluster = builder.maxmemory(8 * LIMIT_BYTES, Policy::AllKeysLru).build(3213);
+    let cache = connect(&mut cluster, 1, 0);
+    write(&mut cluster, &cache, 0..30_000, 950);
+    cluster.wait(2 * SECOND);
+    assert_eq!(cluster.send_command(&cache, &format!("CONFIG SET maxmemory {LIMIT_BYTES}")), "OK");
+    write_slowly(&mut cluster, &cache, 30_000..31_000);
+    let used = used_bytes(&mut cluster, 1);
+    assert!((LIMIT_BYTES / 4 * 3..LIMIT_BYTES + (256 << 10)).contains(&used), "{used}");
+}
+
+#[test]
 fn a_partition_that_does_not_evict_its_old_keys_does_not_stop_the_others() {
     let faults: [fn(&mut Cluster, usize); 2] = [
         |cluster, node| cluster.hold_tasks_at(node, Failpoint::BeforePropose),

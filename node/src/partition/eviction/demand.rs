@@ -16,6 +16,7 @@ use super::threshold::Sample;
 use crate::clock::WallClock as _;
 use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
+use crate::partition::memory::ReplicaMemory;
 use crate::peer::request::requests;
 
 /// Interval between the demands of a node, and the time for which a sample is reused.
@@ -120,6 +121,7 @@ struct ReceivedDemand {
     /// `None` for a random policy.
     score_min: Option<u64>,
     must_wait: bool,
+    is_own: bool,
 }
 
 impl Demands {
@@ -148,9 +150,12 @@ impl Demands {
         }
     }
 
-    /// Returns true if a node needs the writes to wait.
-    pub(crate) fn must_wait(&self) -> bool {
-        self.by_node.lock().values().any(|it| it.must_wait && it.at.elapsed() < WAIT_TIMEOUT)
+    /// Returns true if a node needs the writes to wait. No round follows the end of a shortage, so the demand of this node
+    /// ends with its excess. Otherwise a burst that is evicted in a millisecond would cost the whole timeout.
+    pub(crate) fn must_wait(&self, memory: &ReplicaMemory) -> bool {
+        let is_needed = |it: &ReceivedDemand| !it.is_own || memory.pressure().excess_bytes > 0;
+        let by_node = self.by_node.lock();
+        by_node.values().any(|it| it.must_wait && it.at.elapsed() < WAIT_TIMEOUT && is_needed(it))
     }
 }
 
@@ -193,7 +198,8 @@ pub(crate) fn handle_request(
                 None
             }
         };
-        let received = ReceivedDemand { at: Instant::now(), policy, score_min, must_wait };
+        let is_own = from == core.shared.node;
+        let received = ReceivedDemand { at: Instant::now(), policy, score_min, must_wait, is_own };
         partition.demands.by_node.lock().insert(from, received);
         partition.over_limit.notify_one();
         let sample = is_comparable.then(|| sample(core, partition, policy));
