@@ -13,6 +13,7 @@ mod threshold;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -65,6 +66,7 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
             core.memory.over_limit.notified().await;
             if core.shared.allows(Feature::NodeEviction) {
                 evictor.end_shortage().await;
+                evictor.renew_demand();
             }
         }
     };
@@ -82,6 +84,7 @@ struct Evictor<'c> {
     replicas: BTreeMap<ReplicaId, ReplicaState>,
     /// The lowest excess of the current shortage.
     excess_bytes_min: u64,
+    last_round: Instant,
     /// The nodes with a request in progress: at most one each.
     asked: BTreeSet<NodeId>,
     responses: FuturesUnordered<BoxFuture<'static, Response>>,
@@ -108,7 +111,8 @@ struct ReplicaState {
 impl<'c> Evictor<'c> {
     fn new(core: &'c PartitionContext) -> Self {
         let (replicas, asked, responses) = Default::default();
-        Self { core, policy: Policy::NoEviction, replicas, excess_bytes_min: 0, asked, responses }
+        let (policy, last_round) = (Policy::NoEviction, Instant::now());
+        Self { core, policy, replicas, excess_bytes_min: 0, last_round, asked, responses }
     }
 
     /// Runs rounds until this node is below its limit.
@@ -121,9 +125,19 @@ impl<'c> Evictor<'c> {
         }
     }
 
+    /// Runs one round if writes have ended a shortage before this task saw it. Otherwise the demand would expire under
+    /// load: the next writes could not evict, and would take the slower path through the queue.
+    fn renew_demand(&mut self) {
+        let had_shortage = self.core.memory.had_shortage.swap(false, Ordering::Relaxed);
+        if had_shortage && self.last_round.elapsed() >= AGING_SCORE_TIMEOUT / 2 {
+            self.run_round(1, Instant::now());
+        }
+    }
+
     /// Sends a demand to all leaders. Returns the time until the next round.
     fn run_round(&mut self, excess_bytes: u64, started: Instant) -> Duration {
         let (routes, now) = (self.core.routing.load(), Instant::now());
+        self.last_round = now;
         let partitions: Vec<_> = routes.all_local().collect();
         self.update_replicas(&partitions, excess_bytes);
         let samples: Vec<_> =

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use scatterhoard_cluster::{MemoryAdvert, View};
 use scatterhoard_replication::MemoryPressure;
@@ -37,6 +37,8 @@ pub(crate) struct NodeMemory {
     reclaiming_count: AtomicU64,
     /// Wakes the task for eviction.
     pub(super) over_limit: Notify,
+    /// Set by evictions within a write, which can end a shortage before that task sees it.
+    pub(super) had_shortage: AtomicBool,
 }
 
 /// Free memory of the members that do not evict keys to make room for a replica.
@@ -96,6 +98,7 @@ impl NodeMemory {
             volatile_count: AtomicU64::new(0),
             reclaiming_count: AtomicU64::new(0),
             over_limit: Notify::new(),
+            had_shortage: AtomicBool::new(false),
         }
     }
 

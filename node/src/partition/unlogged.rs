@@ -90,6 +90,7 @@ impl Partition {
         });
         failpoints::emit(|| TraceEvent::Evicted { group: self.group.spec().incarnation() });
         core.shared.stats.evicted(victims.len() as u64);
+        core.memory.had_shortage.store(true, Ordering::Relaxed);
         let excess_bytes = self.memory.pressure().excess_bytes;
         self.demands.excess_bytes_left.store(excess_bytes, Ordering::Relaxed);
         excess_bytes <= left_bytes
