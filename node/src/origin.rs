@@ -7,7 +7,8 @@ use scatterhoard_ring::Database;
 pub(crate) enum Origin {
     /// The cluster port: clients are redirected.
     Cluster,
-    /// The any-key port: commands are forwarded to the other node.
+    /// The any-key port: commands are forwarded to the other node. A connection to the cluster port has this origin
+    /// while it has selected a database from 1 to 15.
     AnyKey,
     /// A request from a peer: it gets no result for keys that this node does not lead, and retries elsewhere.
     Peer,

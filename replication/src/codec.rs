@@ -3,6 +3,8 @@
 //!
 //! Every message starts with a [`Header`]: a version, then the sender and the receiver. A replica drops
 //! messages for another replica id, Raft group or generation.
+//!
+//! The header is `version u8 | cluster u128 | group u32 | generation u32 | from u64 | to u64`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

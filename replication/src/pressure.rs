@@ -1,4 +1,6 @@
 //! Memory shortage on the followers' nodes, reported in each response to an append.
+//!
+//! The leader evicts that much, a slice with each entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

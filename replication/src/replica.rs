@@ -319,6 +319,9 @@ impl RaftReplica {
 
     /// Waits until a file has the first entry of this leader. If the disk fails or hangs, that entry is committed without it,
     /// so that learners get the data. No write can follow before a majority has its files.
+    ///
+    /// In the mode `always`, such a leader serves nothing unless it is the only member, and one of the learners is the
+    /// next survivor.
     async fn save_bootstrap(&self) {
         self.log.wait_for_entry_after(0).await;
         let first = self.log.last_log_id().map(|last| raft::LogId { index: 1, ..last });

@@ -7,6 +7,10 @@
 //! lack the seal.
 //!
 //! Children get new ids, so the slots of a partition never change, and no late message matches a later group.
+//!
+//! Rejected: a split inside the parent's log, which could be missed through a snapshot, and would change ranges under
+//! running requests; and moving slots between groups, which needs a handover between two logs that survives the loss of
+//! either.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -7,6 +7,8 @@
 //! An upgrade has two steps. *Requiring* a version keeps out the releases that lack it, and ends the possibility of a
 //! rollback. *Activating* it follows when every member has the map with the requirement: then no recovery of the
 //! controller can return to a map that would admit such a release.
+//!
+//! Until the first of these steps, the map has the bytes that release 0.1.0 reads.
 
 use std::fmt;
 
@@ -80,6 +82,9 @@ pub enum Feature {
     /// The steps of moves in a data file that lacks the entries around them.
     Excerpts,
     /// Forwarded commands with keys in several slots of one partition or without keys, and the marker `HOARD.DEFER`.
+    ///
+    /// Without it, a node forwards a command of the sharded database with the keys of only one slot, adds no `DBSIZE`,
+    /// `RANDOMKEY` or `TIME` to a run, and ends a batch between a message and a script or transaction.
     WholeRuns,
     /// The steps of `INCREX`, `XDELEX`, `XACKDEL` and `BF.INSERT`, and of trimming with `DELREF` or `ACKED`.
     LaterWrites,

@@ -1,4 +1,6 @@
 //! Commands that take long: they run on other threads or in slices, so that the event loop serves heartbeats and other partitions.
+//!
+//! The timeouts of writes to the partition are suspended during a long write.
 
 use std::sync::Arc;
 use std::time::Duration;

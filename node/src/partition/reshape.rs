@@ -3,6 +3,10 @@
 //!
 //! A sealed leader is not ready, so commands wait as during an election. The seal is in the log and in snapshots, so
 //! every later leader knows it, whichever cluster map it has.
+//!
+//! A node may get the last map late, so a replica of a parent, or its file, counts as a copy of the children in a
+//! recovery. A recovery of the controller never finishes a reshape, and a node that has promised one starts no children
+//! until it is done.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -3,6 +3,8 @@
 //!
 //! While `node` cannot be replaced, the process and its time ceiling are saved in the name of an empty file, a *note*, which
 //! needs no space. So the next start still recognizes the folder, and repeats no fencing token.
+//!
+//! A single node recovers its partitions in memory meanwhile.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -1,4 +1,8 @@
 //! Reports that a process has ended: by itself when it leaves, or by an operator.
+//!
+//! A removed member stays in the map until all groups report their planned voters. Until then, a recovery counts it as
+//! absent, so the cluster is not ready. A data folder is identified by the processes that have used it, so the map
+//! lists an ended process until its folder is back or no longer needed.
 
 use std::sync::Arc;
 use std::time::Duration;

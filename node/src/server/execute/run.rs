@@ -3,6 +3,10 @@
 //! Reads before the first write are answered at once, under the lease. Writes become steps. With a later read, a
 //! script or a transaction, the steps and these commands become one job, which executes them one by one on the draft of the
 //! entry. Each command is admitted and rejected alone. One that is long or large ends the run.
+//!
+//! The replies of a job wait for the commit, so no read returns an uncommitted write. Reads are not logged, except for
+//! short replies in the receipt of a forwarded run. A command that turns out long or large after others of its job is
+//! rolled back, and repeated in the next batch with its own limits.
 
 mod completion;
 mod reads;

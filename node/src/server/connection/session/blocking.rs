@@ -1,4 +1,6 @@
 //! Blocking commands of a session: the connection is watched while the client waits.
+//!
+//! No pop is started for a client that has stopped waiting, and a queued one is cancelled.
 
 use std::future::poll_fn;
 use std::pin::pin;

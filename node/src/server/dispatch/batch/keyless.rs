@@ -1,4 +1,7 @@
 //! Commands without keys. They join a batch that has to wait anyway, so that they do not cost another round.
+//!
+//! `PUBLISH` is sent when all earlier commands have replies. A later script or transaction that publishes is rolled
+//! back, and retried after it. `PING`, `WAIT` and their like only keep their place among the replies.
 
 use std::ops::Range;
 
