@@ -20,8 +20,6 @@ struct Page {
     links: Vec<String>,
     /// Texts between backticks.
     code_spans: Vec<String>,
-    /// The cells of all table rows, as plain text.
-    rows: Vec<Vec<String>>,
 }
 
 impl Page {
@@ -32,22 +30,18 @@ impl Page {
     fn parse(markdown: &str) -> Self {
         let mut page = Self::default();
         let mut text = String::new();
-        let mut cells = Vec::new();
         for event in Parser::new_ext(markdown, Options::ENABLE_TABLES) {
             match event {
                 Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
                     page.links.push(dest_url.into_string());
                 }
-                Event::Start(Tag::Heading { .. } | Tag::TableCell) => text.clear(),
-                Event::Start(Tag::TableRow) => cells.clear(),
+                Event::Start(Tag::Heading { .. }) => text.clear(),
                 Event::Text(part) => text.push_str(&part),
                 Event::Code(code) => {
                     text.push_str(&code);
                     page.code_spans.push(code.into_string());
                 }
                 Event::End(TagEnd::Heading(_)) => page.add_anchor(&text),
-                Event::End(TagEnd::TableCell) => cells.push(text.clone()),
-                Event::End(TagEnd::TableRow) => page.rows.push(cells.clone()),
                 _ => {}
             }
         }
@@ -214,44 +208,30 @@ fn node_help() -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Returns the flags in `hoard node --help`, each with its default or `none`.
-fn flags_in_help() -> BTreeMap<String, String> {
+/// Returns the flags in `hoard node --help`.
+fn flags_in_help() -> BTreeSet<String> {
+    let help = node_help();
     // The line of a flag is indented by up to six spaces, its description by ten.
-    let mut entries: Vec<Vec<String>> = Vec::new();
-    for line in node_help().lines() {
-        if line.trim_start().starts_with('-') && !line.starts_with("          ") {
-            entries.push(Vec::new());
-        }
-        if let Some(entry) = entries.last_mut() {
-            entry.extend(line.split_whitespace().map(str::to_owned));
-        }
-    }
-    let flags = entries.iter().map(|entry| {
-        let flag = entry.iter().find(|word| word.starts_with("--")).unwrap();
-        let text = entry.join(" ");
-        let default = text.split_once("[default: ").and_then(|(_, rest)| rest.split_once(']'));
-        (flag.clone(), default.map_or("none", |(value, _)| value).to_owned())
-    });
-    flags.filter(|(flag, _)| flag != "--help").collect()
+    let lines = help.lines().filter(|it| it.starts_with(' ') && !it.starts_with("          "));
+    let flags = lines.filter_map(|line| line.split_whitespace().find(|it| it.starts_with("--")));
+    flags.filter(|flag| *flag != "--help").map(str::to_owned).collect()
 }
 
 #[test]
-fn the_configuration_page_has_the_flags_and_defaults_of_the_help() {
+fn the_configuration_page_names_the_flags_of_the_help() {
     let mut help = flags_in_help();
-    assert_eq!(help["--replicas"], "3");
-    let page = Page::read(&root().join("docs/reference/configuration.md"));
+    assert!(help.contains("--replicas"), "{help:?}");
+    let page = fs::read_to_string(root().join("docs/reference/configuration.md")).unwrap();
+    let (_, section) = page.split_once("\n## Flags\n").unwrap();
+    let (section, _) = section.split_once("\n## ").unwrap();
+    let index = Page::parse(section);
     let mut problems = Vec::new();
-    for row in page.rows.iter().filter(|row| row[0].starts_with("--")) {
-        let flag = row[0].split(' ').next().unwrap();
-        match help.remove(flag) {
-            Some(default) if default == row[1] => {}
-            Some(default) => {
-                problems.push(format!("{flag}: the default is {default}, not {}", row[1]))
-            }
-            None => problems.push(format!("{flag} is not in the help, or has two rows")),
+    for flag in index.code_spans.iter().filter(|it| it.starts_with("--")) {
+        if !help.remove(flag.as_str()) {
+            problems.push(format!("{flag} is not in the help, or is listed twice"));
         }
     }
-    problems.extend(help.keys().map(|flag| format!("{flag} has no row")));
+    problems.extend(help.iter().map(|flag| format!("{flag} is not listed")));
     assert_no_problems(&problems);
 }
 

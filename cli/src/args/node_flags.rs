@@ -476,7 +476,8 @@ fn process_flags() -> Vec<NodeFlag> {
             value: "LEVEL|FILTER",
             section: Section::Process,
             help: "Log level on stderr: error, warn, info, debug, trace or off, or a filter such as \
-                   scatterhoard_cluster=debug,openraft=info",
+                   scatterhoard_cluster=debug,openraft=info. A node does not wait for its log: while 10,000 \
+                   lines are unwritten, it discards further ones",
         },
         Some(&default.log.to_string()),
         Target::Value(|it, text| parse(text).map(|filter| it.log = filter)),

@@ -63,7 +63,8 @@ declare_settings! {
             format: FileMode,
             flag: Flag {
                 name: "unixsocketperm", value: "MODE", section: Section::Addresses,
-                help: "Permissions of --unixsocket in octal digits, such as 770. 0: the umask decides",
+                help: "Permissions of --unixsocket in octal digits, such as 770; a string in the file. \
+                       0: the umask decides",
             },
             config_get: ["unixsocketperm"],
         },
@@ -163,7 +164,7 @@ declare_settings! {
                        orchestrator can ensure this: a Kubernetes StatefulSet does, unless a pod is deleted \
                        with --force. A new node then replaces the previous one with its name, whatever its \
                        address, and proves that the previous one has terminated. If the guarantee is wrong, \
-                       acknowledged writes are lost. --join must lead to all nodes",
+                       acknowledged writes are lost. Needs --name, and a --join that leads to all nodes",
             },
             reject: |it| (it.exclusive_name && (it.name.is_none() || it.join.is_empty()))
                 .then(|| "yes needs --name, and --join with the addresses of all nodes".to_owned()),
@@ -325,7 +326,8 @@ declare_settings! {
                 name: "maxmemory-policy", value: "POLICY", section: Section::Memory,
                 help: "Eviction policy when --maxmemory is used up: noeviction (writes are rejected), \
                        allkeys-adaptive (recommended for caches), allkeys-lru, allkeys-lfu, allkeys-lrm, \
-                       allkeys-random, volatile-lru, volatile-lfu, volatile-lrm, volatile-random or volatile-ttl",
+                       allkeys-random, volatile-lru, volatile-lfu, volatile-lrm, volatile-random or volatile-ttl. \
+                       The lrm policies ignore reads",
             },
             config_set: ["maxmemory-policy"],
         },
@@ -335,7 +337,8 @@ declare_settings! {
             format: Size(1 << 10..=512 << 20),
             flag: Flag {
                 name: "max-value", value: "SIZE", section: Section::Memory,
-                help: "Maximum size of a value, and of an argument of a command, {bounds}",
+                help: "Maximum size of a value, and of an argument of a command, {bounds}. The cluster keeps \
+                       the value of the node that created it; use the same on all nodes",
             },
         },
         /// Memory limit for pending writes to databases, including replicas, in bytes. Not part of `maxmemory`.
@@ -451,7 +454,8 @@ declare_settings! {
             flag: Flag {
                 name: "max-clients", value: "N", section: Section::Clients,
                 help: "Maximum number of clients on both Redis ports together. Reduced, with a warning, if \
-                       the process may not open this many files and 256 more (ulimit -Hn)",
+                       the process may not open this many files and 256 more, or 320 with --data-dir \
+                       (ulimit -Hn)",
             },
         },
         /// Upper limit for `CONFIG SET maxclients`, from the file descriptor limit of the process.
@@ -491,8 +495,9 @@ declare_settings! {
             format: Time::ANY,
             flag: Flag {
                 name: "write-timeout", value: "TIME", section: Section::Clients,
-                help: "Time that a write may wait for a majority; then its client gets an INDOUBT error, and \
-                       the outcome is unknown",
+                help: "Time that a write may wait for a majority, not counting long commands. Then its client \
+                       gets an INDOUBT error, and the outcome is unknown; a write that was not proposed yet is \
+                       cancelled",
             },
             reject: |it| it.write_timeout.is_zero()
                 .then(|| "is 0: every write would be in doubt".to_owned()),
@@ -503,7 +508,7 @@ declare_settings! {
             flag: Flag {
                 name: "script-timeout", value: "TIME", section: Section::Clients,
                 help: "Time after which a script or a transaction is stopped, without effect; other writes to \
-                       its partition wait meanwhile",
+                       its partition wait meanwhile. Use the same on all nodes",
             },
         },
         /// Default consistency of reads on the any-key port for keys that other nodes lead. Clients can override
