@@ -1,7 +1,7 @@
 //! Prometheus metrics of the node. Prometheus, "Text-based format", version 0.0.4.
 //!
-//! Names, types and labels are stable: alert rules and dashboards of users depend on them. They are documented in
-//! `docs/monitoring/metrics.md`, which a test compares with a running node.
+//! Names, types and labels are stable: alert rules and dashboards of users depend on them. They are listed in
+//! `docs/monitoring/metrics.md`, which a test compares with a running node. Only the help texts explain their meanings.
 
 mod disk;
 
@@ -33,7 +33,11 @@ pub(crate) fn text(core: &AdminContext) -> String {
     let mut page = MetricsPage(String::with_capacity(8 * 1024));
     let map = core.member_map();
     let stats = &core.shared.stats;
-    page.family("hoard_build_info", "gauge", "Build of this node.");
+    page.family(
+        "hoard_build_info",
+        "gauge",
+        "Always 1, with the release and the --name of this node.",
+    );
     page.labelled("hoard_build_info", &[("version", VERSION), ("name", &core.shared.name)], 1);
     let uptime = core.shared.started.elapsed();
     page.gauge("hoard_uptime_seconds", "Seconds since start.", uptime.as_secs());
@@ -44,25 +48,18 @@ pub(crate) fn text(core: &AdminContext) -> String {
         slots(&mut page, core, map);
     }
     transfers(&mut page, core);
-    page.counter(
-        "hoard_partitions_recovered_total",
-        "Raft groups that permanently lost their quorum and were recovered by this node.",
-        core.shared.stats.groups_recovered_count(),
-    );
-    page.gauge(
-        "hoard_groups_lost",
-        "Raft groups without a quorum that wait for nodes, as seen by this node.",
-        core.control.recovery.lost_groups().len(),
-    );
-    let alive_count = core.partitions.views.borrow().alive.len();
-    page.gauge("hoard_members_alive", "Members that are alive according to gossip.", alive_count);
+    quorums(&mut page, core);
     clients(&mut page, core);
     security(&mut page, core);
-    page.counter("hoard_commands_processed_total", "Commands.", stats.commands_count());
+    page.counter("hoard_commands_processed_total", "Commands of clients.", stats.commands_count());
     page.counter("hoard_keyspace_hits_total", "Reads of existing keys.", stats.hits());
     page.counter("hoard_keyspace_misses_total", "Reads of missing keys.", stats.misses());
     page.counter("hoard_evicted_keys_total", "Keys evicted.", stats.evicted_count());
-    page.counter("hoard_expired_keys_total", "Expired keys.", stats.expired_count());
+    page.counter(
+        "hoard_expired_keys_total",
+        "Expired keys that were removed.",
+        stats.expired_count(),
+    );
     replicas(&mut page, core);
     health(&mut page, core);
     near(&mut page, core);
@@ -92,11 +89,15 @@ pub(crate) fn text(core: &AdminContext) -> String {
 
 /// The cluster map, and the partitions that this node cannot serve.
 fn cluster(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
-    page.gauge("hoard_members", "Members of the cluster.", map.members.len());
+    page.gauge(
+        "hoard_members",
+        "Members of the cluster, including unresponsive ones that have not been replaced yet.",
+        map.members.len(),
+    );
     page.gauge("hoard_cluster_map_epoch", "Epoch of the cluster map.", map.epoch.index);
     page.gauge(
         "hoard_replicas",
-        "Replicas of each partition if there are enough nodes.",
+        "Replicas of each partition if there are enough nodes: --replicas, or hoard replicas.",
         map.settings.replicas,
     );
     let unavailable_count = if readiness::is_cut_off(core, map) {
@@ -108,8 +109,30 @@ fn cluster(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
     };
     page.gauge(
         "hoard_partitions_unavailable",
-        "Partitions for which this node rejects commands, because it reaches no leader.",
+        "Partitions for which this node rejects commands (CLUSTERDOWN), because it reaches no \
+         leader, or a split or merge does not end.",
         unavailable_count,
+    );
+}
+
+/// Lost and recovered Raft groups, and the members that are alive.
+fn quorums(page: &mut MetricsPage, core: &AdminContext) {
+    page.counter(
+        "hoard_partitions_recovered_total",
+        "Raft groups that permanently lost their quorum and were recovered by this node. \
+         Acknowledged writes may have been lost. A restart with all data folders does not count.",
+        core.shared.stats.groups_recovered_count(),
+    );
+    page.gauge(
+        "hoard_groups_lost",
+        "Raft groups without a quorum that wait for nodes. Only some nodes report them.",
+        core.control.recovery.lost_groups().len(),
+    );
+    let alive_count = core.partitions.views.borrow().alive.len();
+    page.gauge(
+        "hoard_members_alive",
+        "Members that are alive according to gossip, including this node.",
+        alive_count,
     );
 }
 
@@ -142,7 +165,11 @@ fn slots(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
     let leaders = status::leaders(core, map, &readiness::observe(core, map));
     let own = balance::slot_counts(map, |id| leaders.get(&id).copied()).remove(&core.shared.node);
     let own = own.unwrap_or_default();
-    page.gauge("hoard_slots_led", "Slots of the sharded database that this node leads.", own.led);
+    page.gauge(
+        "hoard_slots_led",
+        "Slots of the sharded database that this node leads, of 16384.",
+        own.led,
+    );
     page.gauge(
         "hoard_slots_stored",
         "Slots of the sharded database placed on this node.",
@@ -155,15 +182,31 @@ fn slots(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
 fn security(page: &mut MetricsPage, core: &AdminContext) {
     let (name, counters) =
         ("hoard_tls_certificate_expiry_timestamp_seconds", &core.shared.tls.counters);
-    page.family(name, "gauge", "Unix time at which the certificate in use expires.");
+    page.family(name, "gauge", "Unix time at which the certificate in use expires, if any.");
     if let Some(seconds) = core.shared.tls.expiry_seconds() {
         page.labelled(name, &[], seconds);
     }
     for (name, help, counter) in [
-        ("hoard_tls_handshakes_total", "Completed handshakes.", &counters.handshakes),
-        ("hoard_tls_handshake_failures_total", "Failed handshakes.", &counters.handshake_failures),
-        ("hoard_tls_reload_failures_total", "Failed reloads of files.", &counters.reload_failures),
-        ("hoard_tls_plain_refusals_total", "Refused plain clients.", &counters.plain_refusals),
+        (
+            "hoard_tls_handshakes_total",
+            "Completed TLS handshakes on the Redis and HTTP ports.",
+            &counters.handshakes,
+        ),
+        (
+            "hoard_tls_handshake_failures_total",
+            "TLS handshakes that failed or timed out. The log has the causes.",
+            &counters.handshake_failures,
+        ),
+        (
+            "hoard_tls_reload_failures_total",
+            "Failed attempts to reload the TLS files. There is one attempt every 10 seconds.",
+            &counters.reload_failures,
+        ),
+        (
+            "hoard_tls_plain_refusals_total",
+            "Redis clients that were refused because TLS is required.",
+            &counters.plain_refusals,
+        ),
     ] {
         page.counter(name, help, counter.load(Ordering::Relaxed));
     }
@@ -172,7 +215,11 @@ fn security(page: &mut MetricsPage, core: &AdminContext) {
         "Redis clients without TLS, on a node with a certificate.",
         counters.plain_clients.load(Ordering::Relaxed),
     );
-    page.family("hoard_acl_denied_total", "counter", "Requests that the rules of users denied.");
+    page.family(
+        "hoard_acl_denied_total",
+        "counter",
+        "Requests that the rules of users denied. ACL LOG has details.",
+    );
     for (reason, count) in core.shared.users.log.denied_counts() {
         page.labelled("hoard_acl_denied_total", &[("reason", reason)], count);
     }
@@ -184,11 +231,19 @@ fn transfers(page: &mut MetricsPage, core: &AdminContext) {
     let unsent_bytes = transfers.iter().map(partitioning::unsent_bytes).sum::<u64>();
     let rate = transfers.iter().map(|it| it.bytes_per_second).sum::<u64>();
     page.gauge("hoard_transfers", "Copies of replicas that this node is sending.", transfers.len());
-    page.gauge("hoard_transfer_remaining_bytes", "Their estimated rest.", unsent_bytes);
-    page.gauge("hoard_transfer_bytes_per_second", "Their rate in the last seconds.", rate);
+    page.gauge(
+        "hoard_transfer_remaining_bytes",
+        "Estimated rest of the copies that this node is sending.",
+        unsent_bytes,
+    );
+    page.gauge(
+        "hoard_transfer_bytes_per_second",
+        "Rate of the copies that this node is sending, in the last 5 seconds.",
+        rate,
+    );
     page.gauge(
         "hoard_transfer_remaining_seconds",
-        "Time for the rest at this rate; +Inf until the rate is known.",
+        "Time for the rest of the copies at their rate; +Inf until the rate is known.",
         match partitioning::seconds(unsent_bytes, rate) {
             Some(seconds) => seconds.to_string(),
             None if unsent_bytes > 0 => "+Inf".to_owned(),
@@ -222,7 +277,7 @@ fn versions(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
     );
     page.gauge(
         "hoard_rollback_remaining_seconds",
-        "Time until the automatic upgrade ends that; +Inf if none is scheduled.",
+        "Time until the automatic upgrade prevents a rollback; +Inf if none is scheduled.",
         match (status.upgrade_in_seconds, status.rollback_possible) {
             (Some(seconds), _) => seconds.to_string(),
             (None, true) => "+Inf".to_owned(),
@@ -234,13 +289,29 @@ fn versions(page: &mut MetricsPage, core: &AdminContext, map: &ClusterMap) {
 fn pubsub(page: &mut MetricsPage, core: &AdminContext) {
     let stats = core.partitions.pubsub.stats();
     let topics_count = stats.channels_count + stats.patterns_count + stats.shard_channels_count;
-    page.gauge("hoard_pubsub_topics", "Channels and patterns with subscribers.", topics_count);
-    page.gauge("hoard_pubsub_queued_bytes", "Memory of queued messages.", stats.queued_bytes);
-    page.counter("hoard_pubsub_published_total", "Published messages.", stats.published_count);
-    page.counter("hoard_pubsub_dropped_total", "Dropped messages.", stats.dropped_count);
+    page.gauge(
+        "hoard_pubsub_topics",
+        "Channels and patterns with subscribers on this node.",
+        topics_count,
+    );
+    page.gauge(
+        "hoard_pubsub_queued_bytes",
+        "Memory of messages that are queued for subscribers and for other nodes.",
+        stats.queued_bytes,
+    );
+    page.counter(
+        "hoard_pubsub_published_total",
+        "Messages published on this node, including keyspace notifications.",
+        stats.published_count,
+    );
+    page.counter(
+        "hoard_pubsub_dropped_total",
+        "Messages dropped at a limit, or for an unreachable node: once for each such node.",
+        stats.dropped_count,
+    );
     page.counter(
         "hoard_pubsub_subscribers_closed_total",
-        "Subscribers closed at an output buffer limit.",
+        "Subscribers closed at an output buffer limit, because they read too slowly.",
         stats.closed_count,
     );
 }
@@ -250,11 +321,15 @@ fn clients(page: &mut MetricsPage, core: &AdminContext) {
     page.gauge("hoard_clients", "Connected clients.", clients.count);
     page.gauge(
         "hoard_clients_blocked",
-        "Clients that wait in a blocking command.",
+        "Clients that wait in a blocking command, or for the end of CLIENT PAUSE.",
         clients.blocked_count,
     );
     page.counter("hoard_clients_total", "Accepted clients.", clients.admitted_count);
-    page.counter("hoard_clients_rejected_total", "Rejected clients.", clients.rejected_count);
+    page.counter(
+        "hoard_clients_rejected_total",
+        "Clients that were rejected because of --max-clients.",
+        clients.rejected_count,
+    );
     page.counter(
         "hoard_auth_failures_total",
         "Wrong passwords, on the Redis ports and over HTTP.",
@@ -264,11 +339,11 @@ fn clients(page: &mut MetricsPage, core: &AdminContext) {
 
 fn ready(page: &mut MetricsPage, core: &AdminContext) {
     let ready = u8::from(readiness::not_ready(core).is_empty());
-    page.gauge("hoard_node_ready", "1 if this node can serve clients.", ready);
+    page.gauge("hoard_node_ready", "1 if this node can serve clients, as in /ready.", ready);
     let cluster_ready = u8::from(status::not_ready(core, &BTreeSet::new()).is_empty());
     page.gauge(
         "hoard_cluster_ready",
-        "1 if the cluster is complete and balanced, as this node sees it.",
+        "1 if the cluster is complete and balanced, as this node sees it in /ready?cluster.",
         cluster_ready,
     );
 }
@@ -326,7 +401,7 @@ fn pending_writes(page: &mut MetricsPage, core: &AdminContext) {
         }),
         (
             "hoard_queue_last_error_timestamp_seconds",
-            "Unix time of the last error of a worker, or 0.",
+            "Unix time of the last error of a worker, or 0. hoard queues shows its text.",
             |it, _| it.last_error.as_ref().map_or(0, |(_, time_ms)| *time_ms) as f64 / 1000.0,
         ),
     ];
@@ -349,7 +424,7 @@ fn replicas(page: &mut MetricsPage, core: &AdminContext) {
     let stats = &core.shared.stats;
     page.counter(
         "hoard_leases_lost_total",
-        "Leader leases that expired between a read and its reply.",
+        "Leader leases that expired between a read and its reply. The read was repeated.",
         stats.leases_lost_count(),
     );
     page.counter(
@@ -368,7 +443,11 @@ fn replicas(page: &mut MetricsPage, core: &AdminContext) {
 fn health(page: &mut MetricsPage, core: &AdminContext) {
     let delay = core.control.health.loop_delay();
     let name = "hoard_event_loop_delay_seconds";
-    page.family(name, "gauge", "Delay of this node's timers in the last 10 seconds.");
+    page.family(
+        name,
+        "gauge",
+        "Mean and maximum delay of this node's timers in the last 10 seconds.",
+    );
     page.labelled(name, &[("of", "mean")], delay.mean.as_secs_f64());
     page.labelled(name, &[("of", "max")], delay.max.as_secs_f64());
     page.gauge(
@@ -383,7 +462,7 @@ fn health(page: &mut MetricsPage, core: &AdminContext) {
     );
     page.counter(
         "hoard_leaderships_gained_total",
-        "Times that this node became the leader of a Raft group.",
+        "Times that this node became the leader of a Raft group, also after a split or merge.",
         core.shared.stats.leaderships_gained_count(),
     );
     page.counter(
@@ -464,13 +543,18 @@ fn near(page: &mut MetricsPage, core: &AdminContext) {
 
 fn estimated_hit_ratio(page: &mut MetricsPage, core: &AdminContext) {
     let (name, estimate) = ("hoard_estimated_hit_ratio", hit_ratio::estimate(core));
-    page.family(name, "gauge", "Hit ratio of recent reads with a multiple of maxmemory.");
+    page.family(
+        name,
+        "gauge",
+        "Hit ratio of recent reads, from 0 to 1, with 0.5, 1, 2 and 4 times maxmemory. Absent \
+         with too few samples.",
+    );
     for point in estimate.iter().flat_map(|it| &it.points) {
         page.labelled(name, &[("memory", &point.memory.to_string())], point.hit_ratio);
     }
     page.gauge(
         "hoard_estimated_reads",
-        "Recent reads for which the hit ratio is estimated.",
+        "Recent reads for which the hit ratio is estimated: the weight of this node in a mean.",
         estimate.map_or(0, |it| it.reads),
     );
 }
@@ -487,13 +571,18 @@ fn errors(page: &mut MetricsPage, core: &AdminContext) {
 }
 
 fn commands(page: &mut MetricsPage, core: &AdminContext) {
-    page.family("hoard_commands_total", "counter", "Commands by name.");
+    page.family("hoard_commands_total", "counter", "Commands by name, such as get or config|set.");
     let counts = core.shared.stats.commands();
     for command in counts.iter().filter(|command| command.calls > 0) {
         page.labelled("hoard_commands_total", &[("command", command.name)], command.calls);
     }
     let name = "hoard_command_duration_seconds";
-    page.family(name, "histogram", "Duration of commands, by name.");
+    page.family(
+        name,
+        "histogram",
+        "Time from the execution of a command to its reply. Writes include the majority, and \
+         forwarded commands the other node. The commands of a pipeline share its time equally.",
+    );
     for command in counts.iter().filter(|command| command.calls > 0) {
         page.command_duration(name, command);
     }

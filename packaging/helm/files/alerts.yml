@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. README.md explains how to install them, and each alert. The name of the scrape job must
+# Alert rules for Prometheus. README.md explains how to install them. The name of the scrape job must
 # contain "hoard", with one job for each cluster. Tests: promtool test rules alerts_test.yml
 groups:
   # Clients get errors now.

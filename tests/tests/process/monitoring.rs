@@ -8,7 +8,6 @@ use scatterhoard_tests::process::{Cluster, http_get};
 
 const DOCUMENTATION: &str = include_str!("../../../docs/monitoring/metrics.md");
 const ALERTS: &str = include_str!("../../../docs/monitoring/alerts.yml");
-const ALERTS_DOCUMENTATION: &str = include_str!("../../../docs/monitoring/README.md");
 const DASHBOARD: &str = include_str!("../../../docs/monitoring/dashboard.json");
 
 /// The type and the labels of a metric.
@@ -18,15 +17,21 @@ struct Metric<'a> {
     labels: BTreeSet<&'a str>,
 }
 
-/// The rows of all tables: name, type, unit, labels and meaning.
+/// The list of all metrics. Each is written `name` or `name{label,label}`, and the end of its name gives its type.
 fn documented_metrics() -> BTreeMap<&'static str, Metric<'static>> {
-    let rows = DOCUMENTATION.lines().filter(|line| line.starts_with("| `hoard_"));
-    let metrics = rows.map(|row| {
-        let cells: Vec<_> = row.split('|').map(str::trim).collect();
-        let [_, name, kind, _, labels, _, ..] = cells[..] else { panic!("too few cells: {row}") };
-        let labels = labels.split(", ").map(|label| label.trim_matches('`'));
-        let labels = labels.filter(|label| !label.is_empty()).collect();
-        (name.trim_matches('`'), Metric { kind, labels })
+    let (_, list) = DOCUMENTATION.split_once("\n## All metrics\n").expect("the page has the list");
+    let code_spans = list.split('`').skip(1).step_by(2);
+    let metrics = code_spans.filter(|span| span.starts_with("hoard_")).map(|span| {
+        let (name, labels) = span.split_once('{').unwrap_or((span, ""));
+        let labels = labels.split([',', '}']).filter(|label| !label.is_empty()).collect();
+        let kind = if name.ends_with("_total") {
+            "counter"
+        } else if name.ends_with("_duration_seconds") {
+            "histogram"
+        } else {
+            "gauge"
+        };
+        (name, Metric { kind, labels })
     });
     metrics.collect()
 }
@@ -79,7 +84,9 @@ fn the_documented_metrics_are_those_of_a_running_cluster() {
 #[test]
 fn alert_rules_and_the_dashboard_use_only_documented_metrics() {
     let documented = documented_metrics();
-    for (file, text) in [("alerts.yml", ALERTS), ("dashboard.json", DASHBOARD)] {
+    let files =
+        [("alerts.yml", ALERTS), ("dashboard.json", DASHBOARD), ("metrics.md", DOCUMENTATION)];
+    for (file, text) in files {
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let used: BTreeSet<_> = words.filter(|word| word.starts_with("hoard_")).collect();
         assert!(used.len() > 10, "{file} uses only {used:?}");
@@ -92,9 +99,12 @@ fn alert_rules_and_the_dashboard_use_only_documented_metrics() {
 }
 
 #[test]
-fn every_alert_is_documented() {
-    let alerts = ALERTS.lines().filter_map(|line| line.trim().strip_prefix("- alert: "));
-    let rows = ALERTS_DOCUMENTATION.lines().filter_map(|line| line.strip_prefix("| `Hoard"));
-    let documented = rows.map(|row| format!("Hoard{}", row.split('`').next().unwrap_or_default()));
-    assert_eq!(alerts.collect::<Vec<_>>(), documented.collect::<Vec<_>>());
+fn every_alert_explains_itself() {
+    let rules: Vec<_> = ALERTS.split("- alert: ").skip(1).collect();
+    assert!(rules.len() > 10, "only {} rules", rules.len());
+    for rule in rules {
+        for field in ["severity: ", "summary: ", "description: "] {
+            assert!(rule.contains(field), "no {field}in {rule}");
+        }
+    }
 }
