@@ -3,7 +3,7 @@
 //! Keys are sampled by their hash, and run through miniature caches whose capacity is scaled down by the sampling
 //! rate (Waldspurger et al., SHARDS, FAST '15). Each miniature has its own deadlines: a cache that keeps a value does
 //! not load it again, so the value expires earlier there. A miniature also drops deleted and invalidated keys, so only
-//! misses after an eviction become gains.
+//! misses after an eviction become gains. Misses that wait for the same load count once.
 //!
 //! The miniatures give only *differences*, which are added to the hit ratio of all real reads. That replaces the
 //! adjustment of SHARDS for very hot keys, which hit at each size and so cancel out. It also keeps the curve close for
