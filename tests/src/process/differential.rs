@@ -1,7 +1,7 @@
 //! Differential test: sends the same commands to a real `redis-server` and to a node, and compares the
 //! replies byte for byte.
 //!
-//! `docs/use/redis-differences.md` lists the intended differences: [`Differences`] reads it, and has a rule for
+//! `differential/differences.md` lists the intended differences: [`Differences`] reads it, and has a rule for
 //! each row. A difference that no rule allows is a failure, and so is an unused row.
 //!
 //! A script is sent as one pipeline. [`Pair::compare_watches`] compares the effects of its writes on `WATCH`.
@@ -35,7 +35,7 @@ pub struct Pair {
 pub enum Mismatch {
     /// The replies differ, and no row of the table allows it.
     #[error(
-        "{request}\n    redis: {redis}\n    hoard: {hoard}\n    no row of docs/use/redis-differences.md allows this"
+        "{request}\n    redis: {redis}\n    hoard: {hoard}\n    no row of tests/src/process/differential/differences.md allows this"
     )]
     Reply {
         /// The command.

@@ -1,5 +1,5 @@
 //! Sends random commands to a real `redis-server` and to one or three nodes, and checks that the replies are equal
-//! byte for byte, except for the differences in `docs/use/redis-differences.md`.
+//! byte for byte, except for the differences in `tests/src/process/differential/differences.md`.
 //!
 //! `PROPTEST_CASES` and `PROPTEST_RNG_SEED` set the number and the seed of the scripts.
 

@@ -1,4 +1,4 @@
-//! The table of intended differences, with a rule for each row.
+//! The table of intended differences in `differences.md`, with a rule for each row.
 
 mod collections;
 mod streams;
@@ -48,7 +48,7 @@ pub struct Differences {
     rows: Vec<Row>,
 }
 
-const TABLE: &str = include_str!("../../../../docs/use/redis-differences.md");
+const TABLE: &str = include_str!("differences.md");
 
 type Rule = fn(&Exchange<'_>) -> Option<AfterDifference>;
 
