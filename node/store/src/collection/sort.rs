@@ -2,6 +2,9 @@
 //!
 //! The keys of patterns are not known before the elements are read, and a step of the log sees only its own slot. So
 //! the leader evaluates a write with patterns, and logs the elements: see [`Overlay::evaluate`].
+//!
+//! Elements with equal weights are compared as bytes, except that `ALPHA` keeps their order in a list. A weight with a
+//! NUL byte is rejected; Redis reads the number before it.
 
 use std::cmp::Ordering;
 use std::ops::Range;

@@ -1,4 +1,7 @@
 //! Sorted sets: entries whose rank is their score.
+//!
+//! A stored score of -0 is 0, also in the results of `ZUNION` and similar commands. Redis keeps the sign in these
+//! results, and in large sorted sets.
 
 mod lex;
 pub(crate) mod op;

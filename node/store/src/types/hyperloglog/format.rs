@@ -11,6 +11,7 @@
 //! | `1rrrrrll` | up to 4 registers with a rank of 1 to 32 |
 //!
 //! Redis edits runs in place, which reads the value once for each element. Here a write decodes and encodes it once.
+//! So the runs can differ from those of Redis, and a value can become dense a few elements later.
 
 use crate::OpError;
 
