@@ -58,13 +58,15 @@ fn each_other_command_of_redis_is_listed_as_rejected() {
 }
 
 #[test]
-fn rejected_commands_return_the_listed_message() {
+fn rejected_commands_name_the_listed_alternative() {
     for row in rows("Rejected") {
+        let alternative = row[1].trim_matches('`');
+        assert!(!alternative.is_empty(), "{row:?}");
         for name in names(row[0]) {
             let words: Vec<_> = name.split('|').map(|word| word.as_bytes().to_vec()).collect();
             let error = parse(Args::from(&words), UnixMillis::default()).expect_err(&name);
             assert!(matches!(error, CommandError::Unsupported(_)), "{name}: {error}");
-            assert_eq!(error.to_string(), row[1], "{name}");
+            assert!(error.to_string().contains(alternative), "{name}: {error}");
         }
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! The client's node starts a save on each node, and polls them. Until all are done, its `LASTSAVE` and `INFO` report a save in
 //! progress, so these need no messages. With a redis.conf, it then writes the [files of Redis](super::redis_files).
+//!
+//! Without persistence, saves fail, and `LASTSAVE` is the start of the node.
 
 use std::sync::Arc;
 use std::time::Duration;
