@@ -1,6 +1,8 @@
 //! Names of Redis 8.8 and Valkey 9.1 that rules may use even if the command table lacks them.
 //!
 //! A rule keeps its name, and is compared with the name of each request. So it applies as soon as a release has the command.
+//! During an upgrade, a node of an earlier release keeps and applies such rules, but refuses names that it does not know
+//! in its own file and in `ACL SETUSER`.
 
 /// The only category of these servers that Redis 7.2 lacks.
 const ARRAY_CATEGORY: &[u8] = b"@array";
