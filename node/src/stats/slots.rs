@@ -3,6 +3,10 @@
 //! The counters belong to the node, so they survive the reshaping of partitions. An increment is a load and a store,
 //! because an atomic addition would slow down every command. If two threads count the same slot at once, counts are
 //! lost, and a reset can be undone.
+//!
+//! The leader counts a command, also a forwarded one, in each slot of its keys. A script or a transaction counts as the
+//! commands with keys that it executes, and a blocking command counts for each attempt. Reads from near caches are not
+//! counted. The counts do not follow a slot to another leader.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};

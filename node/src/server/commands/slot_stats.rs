@@ -1,4 +1,7 @@
 //! `CLUSTER SLOT-STATS`: statistics of the slots that this node leads, in the format of Valkey.
+//!
+//! `SLOTSRANGE` includes both ends. By default, `ORDERBY` returns all slots in descending order. Slots with equal
+//! values are sorted by their number.
 
 use std::cmp::Reverse;
 

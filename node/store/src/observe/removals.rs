@@ -1,6 +1,8 @@
 //! Record of the last removed keys, so that operators can find out why a key is missing.
 //!
 //! Each replica has its own record. It is bounded, not part of the replicated state, and not in snapshots.
+//!
+//! For an invalidated tag, the recorded time is that at which the value was freed.
 
 use std::collections::VecDeque;
 

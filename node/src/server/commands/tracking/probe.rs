@@ -3,6 +3,9 @@
 //! Each had a leader with a lease at a moment after the probe arrived. That leader has queued the invalidations of all
 //! writes that were acknowledged before, and they precede the reply. The probe is served alone, so it is a fence between the
 //! reads of a pipeline.
+//!
+//! The generation in the reply is 1 until a partition with that slot is recovered. A merge passes a higher one on to
+//! the other slots of the new partition.
 
 use scatterhoard_command::CommandError;
 use scatterhoard_resp::{Encoder, Protocol};
