@@ -25,9 +25,15 @@ pub struct Config {
     /// User name; `None`: the server's default user. Ignored without a password, which may be empty.
     pub user: Option<String>,
     /// The password.
+    ///
+    /// If the credentials are wrong, connecting fails with `Error::Refused`. If they become wrong later, requests that
+    /// need a new connection fail with `Error::NotDone`, which has the reason.
     pub password: Option<String>,
     /// Enables TLS, on top of the [connector](Self::connector). The certificate of a node must be valid for its own
     /// host, or for the host of one of the [addresses](Self::addresses).
+    ///
+    /// The feature `tls` enables `ring` in rustls. An application that also has rustls with `aws-lc-rs` must then
+    /// select one for its own connections, with `CryptoProvider::install_default`.
     #[cfg(feature = "tls")]
     pub tls: Option<crate::TlsConfig>,
     /// Timeout of one request, including retries. Keep it above the time that a node waits for a majority (2

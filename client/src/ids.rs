@@ -47,6 +47,7 @@
 //! worker id as free while it is in use. So the first generator that takes a worker id from this partition waits in
 //! the same way. It stores the end of the wait in the key `ids:NAME:recovery:NUMBER`, for all later generators.
 //! The any-key port of a node of release 0.1.1 or earlier does not report recoveries.
+//! A partition that was split or merged from a recovered one counts as recovered, too.
 //!
 //! Redis and Valkey also work as a store; there, a failover that loses an acknowledged write can assign a
 //! range twice.

@@ -47,6 +47,10 @@ mod filters;
 
 /// A [`ClusterLevel`] in a Scatterhoard cluster. See [the module](self) for its guarantees.
 ///
+/// Hits in the near level count as uses for eviction. A second connection to each node sends `TOUCH` for a key at most
+/// once per second, and for about 5,000 keys per second in all. Servers count these commands as hits. If the user may
+/// not send `TOUCH`, there is a warning every ten minutes, and one denial in the `ACL LOG` of each node.
+///
 /// ```no_run
 /// use std::time::Duration;
 /// use scatterhoard_client::level::{

@@ -17,6 +17,9 @@ use super::{ReadCounts, SourceCall, StatsHandler, StatsReport};
 /// | `scatterhoard_cache_evictions_total` | `cache` | values evicted because the near level was full |
 /// | `scatterhoard_cache_near_count`, `scatterhoard_cache_near_bytes` | `cache` | usage of the near level |
 /// | `scatterhoard_cache_load_duration_seconds`, `scatterhoard_cache_write_duration_seconds` | `cache` | histograms: see [`SourceCall`] |
+///
+/// The crate `metrics-exporter-prometheus` 0.18 or 0.19 has such a recorder. It shows histograms as quantiles, unless
+/// you call its `set_buckets`.
 #[derive(Clone, Copy, Debug)]
 pub struct Metrics {
     period: Duration,

@@ -19,6 +19,9 @@ use self::verifier::Verifier;
 use crate::{PemError, Trust, provider};
 
 /// Certificates of a client. The default trusts the CAs of the system, and has no client certificate.
+///
+/// The variable `SSL_CERT_FILE` replaces the CAs of the system. CAs are read once. The check of a server's name cannot
+/// be disabled. It uses the `subjectAltName` of the certificate, or without one its common name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsConfig {
