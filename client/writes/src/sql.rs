@@ -54,7 +54,7 @@ pub use table::{JsonRow, SqlTable};
 /// | [`put`](crate::Writes::put) | the same `UPDATE`; for rows that do not exist, `INSERT … ON CONFLICT DO UPDATE` |
 /// | lists and maps | the columns are read and locked before |
 ///
-/// Tables with triggers for each row get statements for each row, in the order of the batch.
+/// Views, and tables with triggers for each row, get statements for each row, in the order of the batch.
 ///
 /// A number or text that a column would round or truncate is rejected, with the name of the column. PostgreSQL parses a text
 /// for a column of another type, such as `uuid`. SQLite has no type for points in time: they are stored as text,
@@ -63,7 +63,12 @@ pub use table::{JsonRow, SqlTable};
 /// A row that the database rejects does not stop the others. Errors that can pass, such as a lost connection, a full disk,
 /// a deadlock, or a missing table or right, are no rejections: the batch waits.
 ///
-/// It works behind a pooler in transaction mode, such as PgBouncer.
+/// A key that matches several rows is rejected. If a row violates a deferred constraint, other rows that are valid only
+/// together can be rejected with it, if there are many.
+///
+/// Keys can be `GENERATED ALWAYS AS IDENTITY`. A row that `put` creates does not advance the sequence.
+///
+/// It works behind a pooler in session or transaction mode, such as PgBouncer.
 ///
 /// Clones share the pool of connections.
 #[derive(Clone, Debug)]
@@ -114,6 +119,7 @@ impl SqlSink {
     }
 
     /// Uses an existing pool for PostgreSQL, and creates the tables of [`Self::migrator`].
+    /// Behind a pooler, create the pool with `extra_float_digits(None)`.
     ///
     /// # Errors
     /// The tables could not be created.

@@ -136,6 +136,10 @@ impl<'a> Row<'a> {
     /// foreign keys need the same group: only within a bucket, they are written in the order of their first operations.
     /// A deletion replaces the earlier operations on its row, so it counts as the first one.
     ///
+    /// Constraints, triggers and cascades see the rows in that order; a `put` after a deletion also moves its row to
+    /// the end. If references or unique values change, declare the constraint `DEFERRABLE INITIALLY DEFERRED`. If a
+    /// parent may be created again, delete its children yourself.
+    ///
     /// The group is not part of the row's identity, and not encoded. Use the same one whenever you name the row:
     /// otherwise the order of its operations is undefined.
     #[must_use]

@@ -55,10 +55,11 @@ const TYPES_RETRY_PAUSE: Duration = Duration::from_secs(5);
 ///
 /// | field | column |
 /// |---|---|
-/// | integer, `f64`, `bool`, `String`, `Option` of these | of the same type |
+/// | integer, `f64`, `bool`, `String`, `Option` of these | of the same type, or a domain of it |
 /// | `Vec<u8>` | `bytea`, `BLOB` |
-/// | list | an array of PostgreSQL, or JSON |
-/// | map, struct | JSON |
+/// | list | an array of PostgreSQL, JSON, or text |
+/// | map, struct, enum | JSON, or text |
+/// | `serde_json::Value` | JSON; in SQLite only arrays, objects and numbers are certain to fit |
 /// | types that are serialized as text, such as a date, a UUID or a decimal number | of that type, or text |
 ///
 /// A value is loaded as it was stored, or an error names its column. Only a text for a column of another type returns in the
