@@ -8,7 +8,8 @@ use super::AdminArgs;
 
 #[derive(Args)]
 pub(crate) struct ExportArgs {
-    /// The RDB file. An existing one is replaced when the new one is complete
+    /// The RDB file. An existing one is replaced when the new one is complete, and keeps its owner and mode. A new one
+    /// has the mode 0600
     #[arg(value_name = "FILE")]
     pub(crate) file: PathBuf,
 

@@ -36,13 +36,19 @@ pub enum ExportCommand {
     Acknowledge,
     /// `SYNC`: the file, then the connection closes.
     Sync,
-    /// `HOARD.EXPORT BEGIN`: `+OK`.
+    /// `HOARD.EXPORT BEGIN`: `+OK`. It replaces an earlier export of the connection, and has the same keys as `SYNC`.
     Begin(ExportOptions),
-    /// `HOARD.EXPORT PLAN`: the plan of a backup, as JSON.
+    /// `HOARD.EXPORT PLAN`: the plan of a backup, as JSON, with the any-key addresses of the leaders.
     Plan,
     /// `HOARD.EXPORT PARTITION id`: begins the data file of a partition, and returns an estimate of its length.
     Partition(u16),
-    /// `HOARD.EXPORT NEXT`: a map with the next bytes of the file.
+    /// `HOARD.EXPORT NEXT`: within a second, a map with these fields, or an error that ends the export.
+    ///
+    /// - `bytes`: the next bytes of the file; may be empty.
+    /// - `last`: 1 if the file is complete.
+    /// - `found`, `written`, `tagged`: keys since the previous reply: found by the survey, written, and with tags.
+    /// - `sharded`: in the last reply, the number of keys of the cluster port, if the file lacks them.
+    /// - `skipped`: a sentence for each key that was left out.
     Next,
 }
 

@@ -5,6 +5,7 @@
 //! reader, and holds only one page.
 //!
 //! A survey of all keys comes first: the version is at the start of a file, and `SYNC` has no errors after its first byte.
+//! After a later failure, the connection of `SYNC` is closed without the end mark.
 
 mod backup;
 mod command;

@@ -1,5 +1,7 @@
 //! Converts the keys of a store into commands. Collections travel as elements, since their stored form depends on the hash
 //! seed; large ones in parts, so that no command delays heartbeats.
+//!
+//! Counters for eviction start anew, and so do the idle times of consumers in a stream that is written in parts.
 
 use scatterhoard_store::{
     KeyAttributes, StoredCollection, StoredElements, StoredField, StoredKey, StoredStream,
