@@ -3,6 +3,10 @@
 //! The creator puts a mark into the first map. The mark is removed after all keys are synced, and clients and other nodes
 //! are admitted only after the map without it is saved. So a folder with the mark has nothing that anybody has seen, and
 //! a restart discards it. The keys come from the program, through `node/takeover.rs`.
+//!
+//! During the import, clients can log in and subscribe. Commands on keys and `CONFIG` get `-LOADING`, and
+//! HTTP requests that use keys or change the cluster get 503. `maxmemory` and `--min-replicas` do not apply, and the
+//! imported keys cause no keyspace notifications except `expired`.
 
 use std::sync::Arc;
 

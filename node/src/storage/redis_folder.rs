@@ -3,6 +3,8 @@
 //! A file that this node has not written is never overwritten or deleted: it is moved into a folder of originals. The
 //! data folder has the fingerprints of the node's own files, from before they get their names. So no crash makes them
 //! look like those of Redis. A mark inside the file would be simpler, but a new node must import a copy: it is a backup.
+//!
+//! The first folder of originals is `redis-originals`. Later files of Redis go to `redis-originals-2`, and so on.
 
 mod new_file;
 #[cfg(test)]
