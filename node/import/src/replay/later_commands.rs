@@ -53,7 +53,8 @@ impl Databases {
             words.extend(rest[..count].iter().filter(|_| is_kept));
             rest = &rest[count..];
         }
-        // A duplicate by `IDMP`, for which the server has assigned no ID.
+        // A duplicate by `IDMP`, for which the server has assigned no ID. It never adds an entry, although Redis 8.8
+        // sometimes adds one when it loads the file.
         if is_idempotent && matches!(rest, [b"*", ..]) {
             return Ok(Reply::Ok);
         }

@@ -1,4 +1,6 @@
 //! Notices that the target may have lost writes which it had acknowledged.
+//!
+//! A restart from files and a recovery both increase `slot_recoveries` in `INFO`. All keys are then copied again.
 
 use crate::data::transfer::report::warn;
 use crate::data::transfer::server_info::ServerInfo;

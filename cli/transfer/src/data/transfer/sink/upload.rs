@@ -1,4 +1,7 @@
 //! One attempt to write a collection in parts: `DEL`, and then commands that are small enough not to delay heartbeats.
+//!
+//! The consumers of a stream in parts lose their idle times. A stream from a file keeps them, unless its groups take
+//! more than 256 KiB (about 6,000 pending entries) or `--max-value`.
 
 use scatterhoard_resp::Value;
 
