@@ -1,4 +1,4 @@
-//! Deprecated names of release e9a73d1, hidden from the documentation. `docs/operate/upgrading.md` lists those that
+//! Deprecated names of release e9a73d1, hidden from the documentation. "Upgrading" in `lib.rs` lists those that
 //! cannot exist beside today's names.
 //!
 //! Each module here is re-exported by the public module that had its names. The compiler warns about type aliases, but
