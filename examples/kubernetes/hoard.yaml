@@ -55,6 +55,7 @@ spec:
   replicas: 3
   serviceName: hoard-pods
   # Not OrderedReady: the first pod would wait for the second one, which would not be started.
+  # Kubernetes cannot change this later: delete the StatefulSet, and create it again.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: hoard}
@@ -95,6 +96,7 @@ spec:
           args: [node]
           env:
             - {name: HOARD_LISTEN, value: "0.0.0.0:6379"}
+            # Required, because the node listens on all addresses.
             - name: HOARD_ADVERTISE
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - name: HOARD_NAME
@@ -141,6 +143,7 @@ spec:
             requests: {cpu: "1", memory: 2100Mi}
             limits: {memory: 2100Mi}
           # Passed once, when the cluster is complete again. Until then an update does not go on to the next pod.
+          # As the readinessProbe, this path would take all pods out of service when one fails.
           startupProbe:
             httpGet: {path: "/ready?cluster", port: http}
             periodSeconds: 2
@@ -175,6 +178,7 @@ spec:
           secret:
             secretName: hoard
             items: [{key: peers, path: peers}]
+  # For a cache in memory only, remove this, HOARD_DATA_DIR and the mount `data`.
   # An existing StatefulSet cannot get this by `kubectl apply`: see docs/operate/kubernetes.md.
   volumeClaimTemplates:
     - metadata: {name: data}

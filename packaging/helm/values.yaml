@@ -1,5 +1,5 @@
 image:
-  # Required: an image of the Dockerfile in this repository.
+  # Required: an image of the Dockerfile in this repository. With kind, `kind load docker-image` replaces the push.
   repository: ""
   # Default: the appVersion of the chart.
   tag: ""
@@ -9,7 +9,7 @@ imagePullSecrets: []
 # The prefix of all names. Default: RELEASE-scatterhoard.
 fullnameOverride: ""
 
-# The number of nodes.
+# The number of nodes. A single one also needs cluster.minReplicas=1.
 replicaCount: 3
 
 # For a new cluster. `hoard replicas` changes them in a running one.
@@ -30,12 +30,13 @@ resources:
     # Also the default of the request. maxmemory is this, less 256Mi, divided by 1.8.
     memory: 2100Mi
 
-# `noeviction` if keys must not be evicted.
+# `noeviction` if keys must not be evicted. `allkeys-adaptive` has more hits, but earlier releases do not start with it.
 maxmemoryPolicy: allkeys-lru
 
 persistence:
+  # Without volumes, a failure of two pods loses the writes that the third one lacks, and one of all pods loses everything.
   enabled: true
-  # always, everysec or snapshot.
+  # always, everysec or snapshot. Only with `always`, a power cut loses no acknowledged write.
   mode: everysec
   # At least three times maxmemory, and 1Gi.
   size: 5Gi
@@ -44,6 +45,7 @@ persistence:
 
 # The password of the user `default`. Without these values, it is generated.
 auth:
+  # While a change replaces the pods, each accepts either the old or the new password.
   password: ""
   existingSecret: ""
   existingSecretPasswordKey: password
@@ -64,7 +66,8 @@ tls:
   enabled: false
   # `optional` also serves plain clients.
   mode: required
-  # A Secret with tls.crt, tls.key and ca.crt.
+  # A Secret with tls.crt, tls.key and ca.crt. The certificate needs the names NAME.NAMESPACE.svc and
+  # *.NAME-pods.NAMESPACE.svc, where NAME is RELEASE-scatterhoard or fullnameOverride.
   existingSecret: ""
   certManager:
     enabled: false
@@ -73,7 +76,7 @@ tls:
 # For the names in the certificate.
 clusterDomain: cluster.local
 
-# Port 26379, for clients that are configured for Redis Sentinel.
+# Port 26379, for clients that are configured for Redis Sentinel. Most of them also need `standalone`.
 sentinel:
   enabled: false
   masterName: mymaster
@@ -83,9 +86,12 @@ sentinel:
   auth: true
 
 # Other settings of the nodes, for example [{name: HOARD_THREADS, value: "2"}].
+# In the sharded database 0, pipelined commands for different partitions have no order. For the order of Redis on the
+# any-key port, add {name: HOARD_ANY_KEY_ORDER, value: strict}.
 extraEnv: []
 
 # A terminating node may use all but 10 seconds of this to hand over its data.
+# Raise it if a node without a volume has more than some GB: it sends 100 MB/s.
 terminationGracePeriodSeconds: 60
 
 # `soft` prefers to spread the pods. With `hard`, a pod stays pending until it can be placed so.
