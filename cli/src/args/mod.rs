@@ -91,6 +91,8 @@ pub(crate) enum Command {
     ///
     /// Ctrl-C prints the results so far and deletes the keys; a second one stops immediately. Exits with 1 if a
     /// request failed, and with 130 after Ctrl-C.
+    ///
+    /// A restricted user needs `~hoard-bench:* +ping +cluster|slots +select +get +set +del`.
     Bench(BenchArgs),
     /// Exit with 0 once the cluster is ready: all partitions have a leader, are fully replicated and balanced
     ///
@@ -125,6 +127,10 @@ pub(crate) enum Command {
     ///
     /// The cluster balances itself, so this command changes nothing. It waits until no move, leader change, split or
     /// merge is left, and exits with 1 if that takes longer than --wait. With --dry-run, it lists them instead.
+    ///
+    /// The preview assumes that the members stay as they are, that the bytes of a partition are spread evenly over
+    /// its slots, and that all nodes have the --transfer-rate of the contacted one. Its time is a lower limit. The
+    /// controller may choose other steps, because moves end in another order.
     Rebalance(RebalanceArgs),
     /// Show lost quorums, and report nodes that have terminated
     ///
@@ -141,6 +147,8 @@ pub(crate) enum Command {
     ///
     /// For each queue: the rows and operations that wait for a worker, their memory, the age of the oldest one, the
     /// rejected rows (dead letters), and the last error of a worker.
+    ///
+    /// A restricted user needs `~* +hoard.queues +hoard.pending.read +hoard.pending`.
     Queues(QueuesArgs),
     /// Show or change which writes survive a stop of all nodes
     ///
