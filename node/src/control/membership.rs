@@ -454,7 +454,7 @@ pub(super) fn check_settings(
     {
         return Err(StartError::Refused(format!(
             "the cluster allows values of {} bytes, more than this node accepts from its peers: \
-             start it with --max-value {0}",
+             start it with --max-value {0}. If the other nodes have --standalone or a redis.conf, use that instead",
             settings.value_bytes_max
         )));
     }
