@@ -194,7 +194,10 @@ fn a_log_level_applies_to_this_project_and_a_filter_to_all_crates() {
     let check = |text: &str, directives: &str| {
         assert_eq!(text.parse::<LogFilter>().unwrap().directives(), directives);
     };
-    check("info", "warn,openraft=error,hoard=info,scatterhoard=info");
+    check(
+        "info",
+        "warn,openraft=error,openraft::raft::api::management=off,hoard=info,scatterhoard=info",
+    );
     check("DEBUG", "warn,hoard=debug,scatterhoard=debug");
     check("error", "error");
     check("off", "off");

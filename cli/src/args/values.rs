@@ -38,11 +38,14 @@ pub(crate) struct LogFilter(String);
 impl LogFilter {
     /// The complete filter. For a single level, dependencies log only warnings. openraft logs only errors,
     /// unless the level is debug or trace: it warns of every unanswered message to a node that starts or
-    /// stops, and the effects of that are in our own log.
+    /// stops, and the effects of that are in our own log. It also logs each rejected change of a membership as an
+    /// error, which is normal without a leader, and is returned to the caller.
     pub(crate) fn directives(&self) -> String {
         match self.0.as_str() {
             level @ ("warn" | "info") => {
-                format!("warn,openraft=error,hoard={level},scatterhoard={level}")
+                format!(
+                    "warn,openraft=error,openraft::raft::api::management=off,hoard={level},scatterhoard={level}"
+                )
             }
             level @ ("debug" | "trace") => format!("warn,hoard={level},scatterhoard={level}"),
             other => other.to_owned(),
