@@ -1,6 +1,7 @@
 //! Nodes that get their addresses, users and limits from a redis.conf, and `hoard check-config`.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::process::Command;
 use std::time::Duration;
@@ -81,6 +82,27 @@ fn disabled_commands_stay_disabled_for_all_users_scripts_and_nodes() {
         machine.start_with("second", &["--standalone", "--listen", &own, "--join", &peer]);
     machine.expect("-p 40001 DEL k", "NOPERM");
     machine.expect("-p 40001 GET k", "value");
+}
+
+#[test]
+fn disabled_commands_stay_disabled_for_the_admin_token() {
+    let machine = Machine::new();
+    let disabled = ["GET", "SLOWLOG", "CLIENT"].map(|name| format!("rename-command {name} ''\n"));
+    let (file, token) = (machine.write(&disabled.concat()), machine.path("token"));
+    fs::write(&token, "a-token-of-this-test").unwrap();
+    let _node = machine.start_with("first", &["--config", &file, "--admin-token-file", &token]);
+    for (path, status) in
+        [("value?key=k", "403"), ("slow-commands", "403"), ("clients", "403"), ("queues", "200")]
+    {
+        let mut stream = TcpStream::connect((machine.ip, 42000)).unwrap();
+        let request = format!(
+            "GET /api/{path} HTTP/1.0\r\nAuthorization: Bearer a-token-of-this-test\r\n\r\n"
+        );
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).unwrap();
+        assert_eq!(&response[9..12], status, "{path}: {response}");
+    }
 }
 
 #[test]

@@ -42,8 +42,8 @@ impl Permissions<'_> {
                 self.check_command(&[b"SET", &key, b""])
             }
             _ if has_commands(operation) => Ok(()),
-            Operation::SlowCommands => self.check_command(&[b"SLOWLOG", b"GET"]),
-            Operation::Clients => self.check_command(&[b"CLIENT", b"LIST"]),
+            Operation::SlowCommands => self.check_enabled_command(&[b"SLOWLOG", b"GET"]),
+            Operation::Clients => self.check_enabled_command(&[b"CLIENT", b"LIST"]),
             // It has all keys, and the hashes of all passwords.
             Operation::Backup => {
                 self.check(User::check_admin)?;
@@ -60,12 +60,14 @@ impl Permissions<'_> {
     }
 
     /// The rules of users contain the disabled commands, but the admin token has no rules.
-    fn check_enabled(&self, name: &[u8]) -> Result<(), String> {
+    fn check_enabled_command(&self, words: &[&[u8]]) -> Result<(), String> {
+        self.check_command(words)?;
         let mut disabled = self.core.shared.users.disabled_commands().iter();
-        match disabled.find(|it| it.as_bytes().eq_ignore_ascii_case(name)) {
-            Some(name) => Err(format!("NOPERM the '{name}' command is disabled at this node")),
-            None => Ok(()),
-        }
+        let Some(name) = disabled.find(|it| it.as_bytes().eq_ignore_ascii_case(words[0])) else {
+            return Ok(());
+        };
+        self.has_denied.store(true, Ordering::Relaxed);
+        Err(format!("NOPERM the '{name}' command is disabled at this node"))
     }
 
     fn check<'w>(&self, check: impl FnOnce(&User) -> Result<(), Denial<'w>>) -> Result<(), String> {
@@ -109,11 +111,7 @@ impl CommandExecutor for Permissions<'_> {
                 self.check_command(&[b"SELECT", selected.index().to_string().as_bytes()])
                     .map_err(denied)?;
             }
-            self.check_command(words).map_err(denied)?;
-            if let Err(text) = self.check_enabled(words[0]) {
-                self.has_denied.store(true, Ordering::Relaxed);
-                return Err(denied(text));
-            }
+            self.check_enabled_command(words).map_err(denied)?;
             self.commands.execute(database, words).await
         }
         .boxed()
