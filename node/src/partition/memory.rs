@@ -221,6 +221,11 @@ impl ReplicaMemory {
         if self.is_pending_full() { 0 } else { PENDING_BUCKET_BYTES_MAX }
     }
 
+    /// Returns true if no other replica on this node has keys.
+    pub(crate) fn has_all_keys(&self) -> bool {
+        self.used_bytes.load(Ordering::Relaxed) == self.memory.used_bytes()
+    }
+
     /// This replica's share of the memory excess of the node.
     pub(crate) fn pressure(&self) -> MemoryPressure {
         let limit = self.memory.settings.maxmemory();

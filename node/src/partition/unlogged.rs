@@ -66,7 +66,10 @@ impl Partition {
     fn make_room(&self, core: &PartitionContext, store: &mut Store) -> bool {
         let (policy, excess_bytes) =
             (core.shared.settings.policy(), self.memory.pressure().excess_bytes);
-        let Some(score_min) = self.demands.score_min(policy) else { return false };
+        // The minimum only protects the keys of other partitions. Fast writes use up the keys above it between two rounds.
+        let score_min =
+            if self.memory.has_all_keys() { Some(0) } else { self.demands.score_min(policy) };
+        let Some(score_min) = score_min else { return false };
         if self.demands.must_wait(&self.memory) {
             return false;
         }

@@ -199,9 +199,13 @@ fn the_writes_of_a_full_sole_replica_do_not_wait_for_the_evictor() {
     let builder = Cluster::builder(1).partitions(1);
     let mut cluster = builder.maxmemory(LIMIT_BYTES, Policy::AllKeysAdaptive).build(3212);
     let connections: Vec<_> = (0..20).map(|_| connect(&mut cluster, 1, 0)).collect();
+    // With keys in a second partition, writes depend on the demand of the evictor.
+    let other = connect(&mut cluster, 1, 1);
     let (value, mut keys) = ("v".repeat(4000), 0..);
     let mut durations = Vec::new();
-    for _ in 0..80 {
+    for round in 0..120 {
+        let command = if round < 80 { "INCR busy" } else { "DEL busy" };
+        assert!(!cluster.send_command(&other, command).starts_with('-'));
         let started = cluster.elapsed();
         // The short write evicts, so the evictor hardly ever sees an excess.
         let pair = |key| format!("SET key:{key} {value}\nSET short v");
