@@ -91,7 +91,14 @@ pub(super) fn rewrite(setup: &Setup, section: &mut Section) -> anyhow::Result<()
     );
     let systems = single_servers(setup, APPEND_ONLY)?;
     for system in &systems {
+        let set_mode = |mode| match system.kind == Kind::Hoard {
+            true => setup.launcher.operate(system, &["persistence", mode]),
+            false => Ok(()),
+        };
+        // The filling can be faster than the disk, and `everysec` would reject its writes.
+        set_mode("snapshot")?;
         setup.fill(system, &workload)?;
+        set_mode("everysec")?;
         await_files(system)?;
     }
     let (pacing, until) =
