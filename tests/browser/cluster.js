@@ -49,9 +49,9 @@ export class Cluster {
     return fetch(`${this.url(1)}/api/value?key=${encodeURIComponent(key)}`, { headers, ...options });
   }
 
-  /** Connects to the any-key port of node 1. Returns a function that sends a command and ignores the reply. */
-  async client() {
-    const socket = connect(this.port + PORT_OFFSETS.anyKey, "127.0.0.1");
+  /** Connects to the any-key port of a node. Returns a function that sends a command and ignores the reply. */
+  async client(node = 1) {
+    const socket = connect(this.port + PORT_OFFSETS.anyKey + node - 1, "127.0.0.1");
     await once(socket, "connect");
     socket.resume().unref();
     const bulk = (word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`;

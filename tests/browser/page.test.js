@@ -70,6 +70,30 @@ describe("the web page", () => {
     }).finally(() => stored.run("down"));
   });
 
+  it("draws the estimated hit ratios of a full cache", async () => {
+    await mkdir(`${OUT}/full`);
+    const full = await Cluster.start(`${OUT}/full`);
+    await withPage(browser, full.url(1), async (page) => {
+      await shows(page, "#estimate", "No member evicts keys");
+      const nodes = await Promise.all([1, 2, 3].map((node) => full.client(node)));
+      for (const send of nodes) send("CONFIG", "SET", "maxmemory", "2mb", "maxmemory-policy", "allkeys-lru");
+      await shows(page, "#estimate", "Too few samples");
+      // Twice as many keys as fit.
+      const load = setInterval(() => {
+        for (let count = 0; count < 30; count++) {
+          const key = `key:${Math.floor(Math.random() * 4000)}`;
+          nodes[0]("GET", key);
+          nodes[0]("SET", key, "v".repeat(1000));
+        }
+      }, 10);
+      await shows(page, "#estimate", /%0\.5 ×.*%now.*%2 ×.*%4 ×/).finally(() => clearInterval(load));
+      const label = await page.getAttribute("#estimate svg", "aria-label");
+      const [half, now, twice] = label.match(/[\d.]+(?= %)/g).map(Number);
+      assert.ok(half < now && now < twice, label);
+      await checkAppearance(page, "estimate");
+    }).finally(() => full.run("down"));
+  });
+
   it("shows the busiest slot of the cluster first", onNode(3, async (page) => {
     const send = await cluster.client();
     const reads = setInterval(() => send("GET", "foo"), 10);
