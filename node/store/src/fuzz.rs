@@ -371,9 +371,12 @@ mod tests {
 
     /// One log entry per write, and one with all writes.
     fn log() -> Vec<Vec<u8>> {
+        // Their requests are never freed, and the sanitizer reports those that no static can reach.
+        static PENDING: std::sync::LazyLock<Vec<Write<'static>>> =
+            std::sync::LazyLock::new(pending_writes);
         let step = |(at, write): (u16, _)| Step { slot: Slot::new(at % 2).expect("a slot"), write };
         let steps: Vec<Step<'_>> =
-            (0..).zip([writes(), pending_writes()].concat()).map(step).collect();
+            (0..).zip([writes(), PENDING.clone()].concat()).map(step).collect();
         let entry = |stamp, steps: &[Step<'_>]| {
             let mut entry = Vec::new();
             encode_header(&mut entry, UnixMillis::new(stamp));
