@@ -8,4 +8,6 @@ mod trust;
 
 pub use client::*;
 pub use pem::*;
+#[cfg(any(test, fuzzing))]
+pub use trust::fuzz;
 pub use trust::{ClientVerifier, Trust, is_certificate_for};

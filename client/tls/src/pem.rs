@@ -13,7 +13,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use self::blocks::Blocks;
+pub(crate) use self::blocks::Blocks;
 pub use self::certificate::Certificate;
 
 /// Reason why a file with certificates or a key cannot be used.
@@ -25,7 +25,7 @@ pub struct PemError {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum Cause {
+pub(crate) enum Cause {
     #[error("cannot read the file: {0}")]
     Unreadable(#[from] io::Error),
     #[error("cannot read the folder: {0}")]

@@ -3,6 +3,10 @@
 mod authority;
 mod clients;
 mod end_entity;
+mod fields;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
+mod role;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -10,11 +14,12 @@ use std::sync::Arc;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, DistinguishedName, Error, OtherError, RootCertStore};
-use webpki::{KeyUsage, VerifiedPath};
+use webpki::VerifiedPath;
 
 use self::authority::{check_root, issuers};
 pub use self::clients::ClientVerifier;
 pub(crate) use self::end_entity::EndEntity;
+pub(crate) use self::role::Role;
 use crate::pem::{read_hashed_folder, read_valid_certificates};
 use crate::{Certificate, PemError, provider};
 
@@ -34,9 +39,13 @@ impl Trust {
     pub fn read(file: Option<&Path>, folder: Option<&Path>) -> Result<Self, PemError> {
         let mut listed = file.map_or(Ok(Vec::new()), read_valid_certificates)?;
         listed.extend(folder.map_or(Ok(Vec::new()), read_hashed_folder)?);
+        Ok(Self::of(listed, provider().signature_verification_algorithms))
+    }
+
+    fn of(listed: Vec<CertificateDer<'static>>, algorithms: WebPkiSupportedAlgorithms) -> Self {
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(issuers(&listed));
-        Ok(Self { authorities, listed, algorithms: provider().signature_verification_algorithms })
+        Self { authorities, listed, algorithms }
     }
 
     /// The authorities of the operating system, if it has any.
@@ -70,13 +79,10 @@ impl Trust {
         &self,
         end_entity: &EndEntity<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: KeyUsage,
         now: UnixTime,
     ) -> Result<(), Error> {
         let original = end_entity.original();
-        if Certificate::parse(original).is_some_and(|it| !it.is_for_handshakes()) {
-            return Err(CertificateError::InvalidPurpose.into());
-        }
+        let usage = end_entity.extended_usage()?;
         let intermediates = Vec::from_iter(issuers(intermediates));
         let check = |path: &VerifiedPath<'_>| check_root(&self.listed, path, usage, now);
         let verified = end_entity.with_algorithms(self.algorithms.all, |algorithms| {
@@ -102,7 +108,8 @@ impl Trust {
 /// Returns true if a client would accept the certificate of a server for this host, provided that it trusts its issuer.
 #[must_use]
 pub fn is_certificate_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
-    let (certificate, Ok(name)) = (EndEntity::of_server(certificate), host.try_into()) else {
+    let (Ok(certificate), Ok(name)) = (EndEntity::new(certificate, Role::Server), host.try_into())
+    else {
         return false;
     };
     webpki::EndEntityCert::try_from(certificate.der())

@@ -5,9 +5,8 @@ use rustls::client::verify_server_name;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
-use webpki::KeyUsage;
 
-use crate::trust::{EndEntity, Trust};
+use crate::trust::{EndEntity, Role, Trust};
 
 #[derive(Debug)]
 pub(super) struct Verifier {
@@ -25,8 +24,8 @@ impl ServerCertVerifier for Verifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let end_entity = EndEntity::of_server(end_entity);
-        self.trust.verify(&end_entity, intermediates, KeyUsage::server_auth(), now)?;
+        let end_entity = EndEntity::new(end_entity, Role::Server)?;
+        self.trust.verify(&end_entity, intermediates, now)?;
         let certificate = ParsedCertificate::try_from(end_entity.der())?;
         if !self.seed_names.iter().any(|name| verify_server_name(&certificate, name).is_ok()) {
             verify_server_name(&certificate, server_name)?;
@@ -40,7 +39,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        EndEntity::new(certificate).verify_tls12(message, signature, &self.trust.algorithms)
+        EndEntity::new(certificate, Role::Server)?.verify_tls12(
+            message,
+            signature,
+            &self.trust.algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -49,7 +52,11 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        EndEntity::new(certificate).verify_tls13(message, signature, &self.trust.algorithms)
+        EndEntity::new(certificate, Role::Server)?.verify_tls13(
+            message,
+            signature,
+            &self.trust.algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

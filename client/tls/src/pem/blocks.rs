@@ -28,7 +28,7 @@ const KEY_LABELS: [&str; 4] =
     ["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY", "ENCRYPTED PRIVATE KEY"];
 
 /// The blocks of a file; at least one.
-pub(super) struct Blocks(Vec<Block>);
+pub(crate) struct Blocks(Vec<Block>);
 
 struct Block {
     line: usize,
@@ -44,6 +44,10 @@ impl Blocks {
         {
             return Err(Cause::TooLarge);
         }
+        Self::parse(&bytes)
+    }
+
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Cause> {
         // Blocks are ASCII, so this decodes UTF-16, and removes byte order marks.
         let ascii = bytes.iter().filter(|byte| matches!(byte, 1..0x80));
         let blocks = split(&ascii.copied().map(char::from).collect::<String>())?;
@@ -57,7 +61,7 @@ impl Blocks {
         }
     }
 
-    pub(super) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Cause> {
+    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, Cause> {
         match self.labelled(&["CERTIFICATE"]).as_slice() {
             [] if self.labelled(&KEY_LABELS).is_empty() => Err(self.missing("certificate")),
             [] => Err(Cause::OnlyKey),

@@ -65,14 +65,6 @@ impl Certificate {
             && constraints.map_or(is_old_root, |(_, it)| it.ca)
     }
 
-    /// Returns false if the extension `keyUsage` allows nothing that TLS does with a key.
-    pub(crate) fn is_for_handshakes(&self) -> bool {
-        let allows =
-            |it: KeyUsage| it.digital_signature() || it.key_encipherment() || it.key_agreement();
-        let usage = self.0.tbs_certificate().get_extension::<KeyUsage>();
-        usage.is_ok_and(|usage| usage.is_none_or(|(_, it)| allows(it)))
-    }
-
     /// Compares only the names.
     pub(super) fn is_issued_by(&self, issuer: &Self) -> bool {
         self.0.tbs_certificate().issuer() == issuer.0.tbs_certificate().subject()

@@ -4,12 +4,11 @@
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::{Error, KeyUsage, RequiredEkuNotFoundContext, VerifiedPath};
 use x509_cert::der::Decode as _;
-use x509_cert::der::asn1::AnyRef;
 use x509_cert::der::oid::AssociatedOid as _;
 use x509_cert::der::oid::db::rfc5280::ANY_EXTENDED_KEY_USAGE;
-use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage};
 
+use super::fields::Fields;
 use crate::Certificate;
 
 /// Leaves out what may issue no certificate.
@@ -23,11 +22,8 @@ fn may_issue(der: &[u8]) -> bool {
 
 /// Reads the flag of an authority in a certificate that only webpki can parse, such as one with a date before 1970.
 fn has_flag(der: &[u8]) -> Option<bool> {
-    let body = *Vec::<AnyRef<'_>>::from_der(der).ok()?.first()?;
-    let last = body.decode_as::<Vec<AnyRef<'_>>>().ok()?.pop()?;
-    let extensions = Vec::<Extension>::from_der(last.value()).ok()?;
-    let constraints = extensions.iter().find(|it| it.extn_id == BasicConstraints::OID)?;
-    Some(BasicConstraints::from_der(constraints.extn_value.as_bytes()).ok()?.ca)
+    let constraints = Fields::parse(der)?.extension(BasicConstraints::OID)?.value;
+    Some(BasicConstraints::from_der(constraints).ok()?.ca)
 }
 
 /// Checks the root of a chain, if it is among `listed`. One that was renewed may be there twice.

@@ -4,9 +4,8 @@ use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
-use webpki::KeyUsage;
 
-use super::{EndEntity, Trust};
+use super::{EndEntity, Role, Trust};
 
 /// The names of all public authorities would add 15 kB to each handshake. Without names, a client sends any certificate.
 const HINTS_MAX: usize = 32;
@@ -49,8 +48,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let end_entity = EndEntity::new(end_entity);
-        self.trust.verify(&end_entity, intermediates, KeyUsage::client_auth(), now)?;
+        let end_entity = EndEntity::new(end_entity, Role::Client)?;
+        self.trust.verify(&end_entity, intermediates, now)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -60,7 +59,11 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        EndEntity::new(certificate).verify_tls12(message, signature, &self.trust.algorithms)
+        EndEntity::new(certificate, Role::Client)?.verify_tls12(
+            message,
+            signature,
+            &self.trust.algorithms,
+        )
     }
 
     fn verify_tls13_signature(
@@ -69,7 +72,11 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        EndEntity::new(certificate).verify_tls13(message, signature, &self.trust.algorithms)
+        EndEntity::new(certificate, Role::Client)?.verify_tls13(
+            message,
+            signature,
+            &self.trust.algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -8,6 +8,9 @@
 //! So webpki gets a copy that has version 3 and no `basicConstraints`, and for a server without `subjectAltName` the
 //! common name as such. It makes all its checks on this copy, except that it verifies the issuer's signature on the bytes
 //! that were signed. Issuers are never changed: one that is no authority is still refused.
+//!
+//! webpki applies name constraints only to `subjectAltName`. So that of a client also gets the common names to which
+//! OpenSSL applies them.
 
 use std::net::IpAddr;
 
@@ -16,27 +19,31 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, DnsName, InvalidSignature, SignatureVerificationAlgorithm,
 };
-use rustls::{DigitallySignedStruct, Error};
-use x509_cert::der::asn1::{AnyRef, Ia5String, OctetString};
-use x509_cert::der::oid::AssociatedOid as _;
+use rustls::{CertificateError, DigitallySignedStruct, Error};
+use x509_cert::der::asn1::{Any, AnyRef, OctetString};
+use x509_cert::der::oid::{AssociatedOid as _, ObjectIdentifier};
 use x509_cert::der::{Decode as _, Encode as _, Tag, TagNumber, Tagged as _};
 use x509_cert::ext::Extension;
-use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{BasicConstraints, CertificatePolicies, SubjectAltName};
 
+use super::fields::{EXTENSIONS, Fields};
+use super::role::{NETSCAPE_TYPE, Role};
 use crate::Certificate;
 
-/// The optional fields of a `TBSCertificate` (RFC 5280, 4.1).
-const VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
-const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
+/// Kinds of a `GeneralName` (RFC 5280, 4.2.1.6).
+const DNS_NAME: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
+const IP_ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
 
-/// The integer 2 in DER.
-const VERSION_3: &[u8] = &[2, 1, 2];
+/// The extensions that the copy lacks. webpki would refuse the last two if they are marked as critical. OpenSSL ignores
+/// policies, too, and [`Role`] checks the type.
+const OMITTED: [ObjectIdentifier; 3] =
+    [BasicConstraints::OID, CertificatePolicies::OID, NETSCAPE_TYPE];
 
 pub(crate) struct EndEntity<'a> {
     original: &'a CertificateDer<'a>,
-    /// `None` if the original is malformed. webpki then gets that, and reports the error.
-    copy: Option<Rewritten>,
+    fields: Fields<'a>,
+    role: Role,
+    copy: Rewritten,
 }
 
 #[derive(Debug)]
@@ -49,14 +56,21 @@ struct Rewritten {
 }
 
 impl<'a> EndEntity<'a> {
-    /// For all checks but that of a server's name.
-    pub(crate) fn new(original: &'a CertificateDer<'a>) -> Self {
-        Self { original, copy: rewrite(original, None) }
+    /// Fails if the certificate is malformed.
+    pub(crate) fn new(original: &'a CertificateDer<'a>, role: Role) -> Result<Self, Error> {
+        let fields = Fields::parse(original).ok_or(CertificateError::BadEncoding)?;
+        let names = match role {
+            Role::Client => names_of_client(&fields),
+            Role::Server => name_of_server(original, &fields).map(|name| vec![name]),
+        };
+        let copy = rewrite(&fields, names).map_err(|_| CertificateError::BadEncoding)?;
+        Ok(Self { original, fields, role, copy })
     }
 
-    pub(crate) fn of_server(original: &'a CertificateDer<'a>) -> Self {
-        let name = Certificate::parse(original).and_then(|it| it.common_name());
-        Self { original, copy: rewrite(original, name.as_deref().and_then(alternative_name)) }
+    /// The usage that webpki has to check. Fails if another extension forbids the role.
+    pub(super) fn extended_usage(&self) -> Result<webpki::KeyUsage, CertificateError> {
+        let is_allowed = self.fields.extensions.iter().all(|it| self.role.is_allowed_by(it));
+        is_allowed.then(|| self.role.extended_usage()).ok_or(CertificateError::InvalidPurpose)
     }
 
     pub(super) const fn original(&self) -> &CertificateDer<'a> {
@@ -65,7 +79,7 @@ impl<'a> EndEntity<'a> {
 
     /// The certificate for webpki.
     pub(crate) fn der(&self) -> &CertificateDer<'a> {
-        self.copy.as_ref().map_or(self.original, |copy| &copy.der)
+        &self.copy.der
     }
 
     /// Calls `verify` with the algorithms for a chain that ends with [`Self::der`].
@@ -74,7 +88,7 @@ impl<'a> EndEntity<'a> {
         all: &[&dyn SignatureVerificationAlgorithm],
         verify: impl FnOnce(&[&dyn SignatureVerificationAlgorithm]) -> T,
     ) -> T {
-        let Some(copy) = &self.copy else { return verify(all) };
+        let copy = &self.copy;
         let all = Vec::from_iter(all.iter().map(|&algorithm| OnSignedBody { algorithm, copy }));
         verify(&Vec::from_iter(all.iter().map(|it| it as &dyn SignatureVerificationAlgorithm)))
     }
@@ -100,48 +114,68 @@ impl<'a> EndEntity<'a> {
     }
 }
 
-/// `name` becomes the `subjectAltName`, unless there is one.
-fn rewrite(original: &[u8], name: Option<Extension>) -> Option<Rewritten> {
-    let [body, algorithm, signature] =
-        Vec::<AnyRef<'_>>::from_der(original).ok()?.try_into().ok()?;
-    let signed_body = body.to_der().ok()?;
-    let mut fields = Vec::<AnyRef<'_>>::from_der(&signed_body).ok()?;
-    let mut extensions = match fields.pop_if(|it| it.tag() == EXTENSIONS) {
-        Some(field) => Vec::<Extension>::from_der(field.value()).ok()?,
-        None => Vec::new(),
-    };
-    // OpenSSL ignores policies, too, but webpki refuses those that are marked as critical.
-    extensions
-        .retain(|it| ![BasicConstraints::OID, CertificatePolicies::OID].contains(&it.extn_id));
-    if !extensions.iter().any(|it| it.extn_id == SubjectAltName::OID) {
-        extensions.extend(name);
+/// `names` replace the `subjectAltName`.
+fn rewrite(fields: &Fields<'_>, names: Option<Vec<Any>>) -> x509_cert::der::Result<Rewritten> {
+    let mut kept = Vec::from_iter(&fields.extensions);
+    kept.retain(|it| !OMITTED.iter().any(|&id| it.is(id)));
+    let mut extensions = Vec::from_iter(kept.iter().map(|it| Any::from(it.whole)));
+    if let Some(names) = names {
+        let extn_value = OctetString::new(names.to_der()?)?;
+        let new = Extension { extn_id: SubjectAltName::OID, critical: false, extn_value };
+        let new = Any::encode_from(&new)?;
+        match kept.iter().position(|it| it.is(SubjectAltName::OID)) {
+            Some(at) => extensions[at] = new,
+            None => extensions.push(new),
+        }
     }
-    if fields.first()?.tag() != VERSION {
-        fields.insert(0, AnyRef::new(VERSION, VERSION_3).ok()?);
-    }
-    let encoded = extensions.to_der().ok()?;
+    let encoded = extensions.to_der()?;
+    let mut body = fields.basic.clone();
     if !extensions.is_empty() {
-        fields.push(AnyRef::new(EXTENSIONS, &encoded).ok()?);
+        body.push(AnyRef::new(EXTENSIONS, &encoded)?);
     }
-    let body = fields.to_der().ok()?;
-    let der = vec![AnyRef::from_der(&body).ok()?, algorithm, signature].to_der().ok()?;
-    Some(Rewritten { der: der.into(), body, signed_body })
+    let body = body.to_der()?;
+    let der = vec![AnyRef::from_der(&body)?, fields.algorithm, fields.signature].to_der()?;
+    Ok(Rewritten { der: der.into(), body, signed_body: fields.body.to_der()? })
 }
 
-/// `None` if the common name is neither an address nor a host name.
-fn alternative_name(common_name: &str) -> Option<Extension> {
-    let name = if let Ok(address) = common_name.parse::<IpAddr>() {
-        let octets = match address {
-            IpAddr::V4(address) => address.octets().to_vec(),
-            IpAddr::V6(address) => address.octets().to_vec(),
-        };
-        GeneralName::IpAddress(OctetString::new(octets).ok()?)
-    } else {
-        DnsName::try_from(common_name.strip_prefix("*.").unwrap_or(common_name)).ok()?;
-        GeneralName::DnsName(Ia5String::new(common_name).ok()?)
+/// The common name, if it is an address or a host name, and there is no `subjectAltName`.
+fn name_of_server(original: &[u8], fields: &Fields<'_>) -> Option<Any> {
+    if fields.extension(SubjectAltName::OID).is_some() {
+        return None;
+    }
+    let name = Certificate::parse(original)?.common_name()?;
+    match name.parse() {
+        Ok(IpAddr::V4(address)) => Any::new(IP_ADDRESS, address.octets()).ok(),
+        Ok(IpAddr::V6(address)) => Any::new(IP_ADDRESS, address.octets()).ok(),
+        Err(_) => {
+            DnsName::try_from(name.strip_prefix("*.").unwrap_or(&name)).ok()?;
+            Any::new(DNS_NAME, name.as_bytes()).ok()
+        }
+    }
+}
+
+/// The alternative names, followed by the common names that look like domains. `None` if the former have a host name, or
+/// are malformed, which webpki refuses under any constraint.
+fn names_of_client(fields: &Fields<'_>) -> Option<Vec<Any>> {
+    let mut names: Vec<Any> = match fields.extension(SubjectAltName::OID) {
+        Some(extension) => Vec::from_der(extension.value).ok()?,
+        None => Vec::new(),
     };
-    let extn_value = OctetString::new(SubjectAltName(vec![name]).to_der().ok()?).ok()?;
-    Some(Extension { extn_id: SubjectAltName::OID, critical: false, extn_value })
+    if names.iter().any(|it| it.tag() == DNS_NAME) {
+        return None;
+    }
+    let domains = fields.common_names().into_iter().filter(|it| is_like_domain(it));
+    names.extend(domains.filter_map(|it| Any::new(DNS_NAME, it.as_bytes()).ok()));
+    (!names.is_empty()).then_some(names)
+}
+
+fn is_like_domain(name: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && label.trim_matches('-') == label
+            && label.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it))
+    };
+    name.contains('.') && name.split('.').all(is_label)
 }
 
 /// An algorithm that verifies the signature of the copy on the body of the original.

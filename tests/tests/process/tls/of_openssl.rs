@@ -85,6 +85,56 @@ fn clients_may_have_version_1_or_be_an_authority_but_only_authorities_issue() {
 }
 
 #[test]
+fn a_client_needs_its_role_and_a_permitted_name_even_if_it_is_listed() {
+    let it = Authority::new();
+    self_signed(&it, "named", "-subj /CN=named -addext nameConstraints=permitted;DNS:a.test");
+    let issued = "-CA named.crt -CAkey named.key -subj";
+    let cases = [
+        (issued, "/CN=admin -addext nsCertType=critical,client", true),
+        (issued, "/CN=admin -addext nsCertType=server", false),
+        (issued, "/CN=admin -addext keyUsage=keyAgreement", true),
+        (issued, "/CN=admin -addext keyUsage=keyEncipherment", false),
+        (issued, "/CN=app.a.test", true),
+        (issued, "/CN=app.b.test", false),
+        (issued, "/CN=app.a.test/CN=app.b.test", false),
+        (issued, "/CN=app.b.test -addext subjectAltName=IP:127.0.0.1", false),
+        (issued, "/CN=app.b.test -addext subjectAltName=DNS:app.a.test", true),
+        ("-subj", "/CN=app.b.test", true),
+        ("-subj", "/CN=type -addext nsCertType=server", false),
+        ("-subj", "/CN=usage -addext extendedKeyUsage=serverAuth", false),
+    ];
+    // It is no authority, so only the list could admit it.
+    self_signed(&it, "old", "-subj /CN=old -addext keyUsage=digitalSignature");
+    it.openssl("x509 -in old.crt -signkey old.key -days -1 -out expired.crt");
+    let mut clients = vec![(it.identity("expired.crt", "old.key"), "expired", false)];
+    let mut trusted = it.read("named.crt") + &it.read("expired.crt");
+    for (number, (start, args, is_served)) in cases.into_iter().enumerate() {
+        let identity = self_signed(&it, &number.to_string(), &format!("{start} {args}"));
+        clients.push((identity, args, is_served));
+        if start != issued {
+            trusted += &it.read(&format!("{number}.crt"));
+        }
+    }
+    it.write("trusted", trusted);
+    let cluster = single_node(&it, &["--tls-client-ca", &it.path("trusted")]);
+    clients.retain(|(identity, _, is_served)| {
+        (who_am_i(&cluster, &it, Some(identity)) == "default") != *is_served
+    });
+    assert!(clients.is_empty(), "{:#?}", Vec::from_iter(clients.iter().map(|it| it.1)));
+}
+
+#[test]
+fn a_server_needs_its_role() {
+    let it = Authority::new();
+    for (role, expected) in [("server", "connected"), ("client", "must be one for servers")] {
+        let identity = signed_by(&it, "ca", role, &format!("nsCertType={role}"));
+        let cluster = Cluster::with_flags(1, &identity.node_flags());
+        let text = status(&cluster, &["--cacert", &it.ca(), "--sni", "admin"]);
+        assert!(text.contains(expected), "{role}: {text}");
+    }
+}
+
+#[test]
 fn the_dates_and_limits_of_a_trusted_authority_hold() {
     let it = Authority::new();
     for (name, extension) in [
