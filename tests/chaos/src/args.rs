@@ -8,6 +8,7 @@ use clap::Args;
 
 use crate::fault::FaultKind;
 use crate::net::netns;
+use crate::persistence::Mode;
 use crate::run::{self, RunOptions, RunOutput};
 use crate::target::Target;
 use crate::target::hoard::Hoard;
@@ -42,9 +43,21 @@ pub struct ChaosArgs {
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     pub faults: Vec<FaultKind>,
 
-    /// Give the nodes data folders in the mode always, and add the faults kill-all, disk-full and overlap
+    /// Give the nodes data folders, and add the faults kill-all, disk-full and overlap
     #[arg(long)]
     pub data: bool,
+
+    /// Mode of the data folders; implies --data [default: always]
+    #[arg(long, value_name = "MODE")]
+    pub fsync: Option<Mode>,
+
+    /// Start hoard with --standalone. Most clients then use the unsharded database 0 of the any-key ports
+    #[arg(long)]
+    pub standalone: bool,
+
+    /// Number of threads of each node of hoard, 1 to 256
+    #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=256))]
+    pub threads: u16,
 
     /// Number of initial nodes, 3 to 9
     #[arg(long, value_name = "N", default_value = "3", value_parser = clap::value_parser!(u8).range(3..=9))]
@@ -95,9 +108,15 @@ impl ChaosArgs {
     /// The cluster could not be created, or a file could not be written.
     pub fn run(&self, invocation: &Invocation) -> anyhow::Result<ExitCode> {
         let nodes_count = self.nodes.into();
-        let (program, version) = (invocation.program.clone(), invocation.version.clone());
-        let has_data = self.data || self.faults.iter().any(|kind| kind.needs_data());
-        let target = Hoard { program, has_data, version, nodes_count, memory_mib: self.memory };
+        let target = Hoard {
+            program: invocation.program.clone(),
+            version: invocation.version.clone(),
+            nodes_count,
+            memory_mib: self.memory,
+            mode: self.mode(),
+            is_standalone: self.standalone,
+            threads_count: self.threads,
+        };
         self.run_on(&target, nodes_count, invocation)
     }
 
@@ -125,10 +144,16 @@ impl ChaosArgs {
         Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 
+    fn mode(&self) -> Option<Mode> {
+        let has_data = self.data || self.faults.iter().any(|kind| kind.needs_data());
+        self.fsync.or(has_data.then_some(Mode::Always))
+    }
+
     fn run_options(&self, invocation: &Invocation) -> RunOptions {
         let seed = self.seed.unwrap_or_else(random_seed);
         let explicit = !self.faults.is_empty();
-        let usual = FaultKind::ALL.into_iter().filter(|kind| self.data || !kind.needs_data());
+        let usual =
+            FaultKind::ALL.into_iter().filter(|kind| self.mode().is_some() || !kind.needs_data());
         let kinds = if explicit { self.faults.clone() } else { usual.collect() };
         let out = || PathBuf::from(format!("{}{seed}", invocation.out));
         RunOptions {
@@ -138,6 +163,7 @@ impl ChaosArgs {
             kinds_explicit: explicit,
             nodes_count: self.nodes.into(),
             memory_mib: self.memory,
+            mode: self.mode(),
             slow_node: self.slow_node.then_some(self.nodes.into()),
             outage_max: Duration::try_from_secs_f64(self.outage_max).unwrap_or(Duration::MAX),
             dir: self.out.clone().unwrap_or_else(out),
@@ -146,14 +172,29 @@ impl ChaosArgs {
     }
 
     fn replay_command(&self, command: &str, seed: u64) -> String {
+        format!("{command} {}", self.flags(seed))
+    }
+
+    /// Returns the flags that repeat the campaign with this seed, separated by spaces.
+    #[must_use]
+    pub fn flags(&self, seed: u64) -> String {
         let minutes = self.minutes.as_secs_f64() / 60.0;
-        let mut words = format!("{command} --seed {seed} --minutes {minutes}");
+        let mut words = format!("--seed {seed} --minutes {minutes}");
         if !self.faults.is_empty() {
             let names: Vec<&str> = self.faults.iter().map(|kind| kind.name()).collect();
             words += &format!(" --faults {}", names.join(","));
         }
         if self.data {
             words += " --data";
+        }
+        if let Some(mode) = self.fsync {
+            words += &format!(" --fsync {}", mode.name());
+        }
+        if self.standalone {
+            words += " --standalone";
+        }
+        if self.threads != 1 {
+            words += &format!(" --threads {}", self.threads);
         }
         if self.nodes != 3 {
             words += &format!(" --nodes {}", self.nodes);
@@ -210,6 +251,9 @@ fn summary(options: &RunOptions, output: &RunOutput) -> String {
         format!("longest outage: partition {}, {length} s, starting at {from} s", outage.partition)
     }));
     line(format!("{} operations on {} objects", verdict.operations, verdict.objects));
+    if verdict.undone_writes > 0 {
+        line(format!("writes undone by crashes, as the mode permits: {}", verdict.undone_writes));
+    }
     line(format!("lost writes: {}", verdict.lost_writes.len()));
     for lost in verdict.lost_writes.iter().take(LOST_SHOWN_MAX) {
         line(format!("  {lost}"));
@@ -273,6 +317,7 @@ mod tests {
         for line in [
             "--seed 7 --minutes 2",
             "--seed 7 --minutes 2 --data --outage-max 2.5",
+            "--seed 7 --minutes 2 --fsync snapshot --standalone --threads 2",
             "--seed 8 --minutes 0.5 --faults kill,one-way --nodes 5 --memory 64 --slow-node --loopback",
         ] {
             let args = parse(line).unwrap();
@@ -299,6 +344,8 @@ mod tests {
         };
         let options = parse("--seed 7").unwrap().run_options(&invocation);
         assert_eq!(options.kinds, FaultKind::ALL[..20]);
+        let options = parse("--fsync everysec").unwrap().run_options(&invocation);
+        assert_eq!((options.kinds, options.mode), (FaultKind::ALL.to_vec(), Some(Mode::Everysec)));
         let options = parse("--seed 7 --data").unwrap().run_options(&invocation);
         assert_eq!(
             (options.kinds.as_slice(), options.kinds_explicit),

@@ -25,6 +25,7 @@ const MEMBERS: [&str; 4] = ["a", "b", "c", "d"];
 #[derive(Debug)]
 pub struct Collections {
     pop_timeout_ms: u32,
+    key_suffix: &'static str,
     /// The current list, set and sorted set.
     keys: Mutex<[CurrentKey; 3]>,
 }
@@ -42,7 +43,12 @@ impl Collections {
     /// Creates a generator whose `BLPOP` waits for this time.
     #[must_use]
     pub fn new(pop_timeout_ms: u32) -> Self {
-        Self { pop_timeout_ms, keys: Mutex::default() }
+        Self { pop_timeout_ms, key_suffix: "", keys: Mutex::default() }
+    }
+
+    /// Appends a text to the names of its keys.
+    pub(crate) fn with_key_suffix(self, key_suffix: &'static str) -> Self {
+        Self { key_suffix, ..self }
     }
 
     /// Selects the next operation. `element` must be unique. A write counts as in doubt until [`Self::settle`].
@@ -58,7 +64,7 @@ impl Collections {
             || key.unsettled_count == COLLECTION_WRITES_IN_DOUBT_MAX
         {
             let generation = key.generation + 1;
-            let name = format!("{prefix}:{generation}").into();
+            let name = format!("{prefix}:{generation}{}", self.key_suffix).into();
             *key = CurrentKey { name, generation, ..CurrentKey::default() };
         }
         let action = Action::Collection { key: key.name.clone(), command };

@@ -241,7 +241,9 @@ mod tests {
     #[test]
     fn a_report_is_recorded_with_the_time_of_its_request() {
         let target = Hoard {
-            has_data: false,
+            mode: None,
+            is_standalone: false,
+            threads_count: 1,
             program: PathBuf::new(),
             version: String::new(),
             nodes_count: 1,

@@ -132,7 +132,11 @@ fn tiles(campaign: &RunResult, facts: &Facts) -> Element {
     let injected = format!("faults injected, of {}", format::format_count(kinds, "kind", "kinds"));
     let tiles = [
         ("", format_number(verdict.operations), "operations checked".to_owned()),
-        (bad(lost), format_number(lost), "acknowledged writes lost".to_owned()),
+        (
+            bad(lost),
+            format_number(lost),
+            format!("acknowledged writes lost{}", facts::loss_qualifier(campaign)),
+        ),
         (bad(violations), format_number(violations), "violations of linearizability".to_owned()),
         ("", longest, of_partition),
         ("", format_number(campaign.faults.len() as u64), injected),
@@ -271,6 +275,7 @@ pub(crate) mod tests {
                 operations: 0,
                 objects: 0,
                 lost_writes: Vec::new(),
+                undone_writes: 0,
                 violation: None,
                 too_hard: Vec::new(),
                 complaints: Vec::new(),

@@ -1,5 +1,6 @@
 //! A complete chaos run: starts a cluster, injects faults, and checks the result.
 
+mod crashes;
 mod impairment;
 mod nemesis;
 mod progress;
@@ -20,7 +21,9 @@ use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::fault::FaultKind;
 use crate::host_info;
+use crate::keyspace::{Keyspace, UNSHARDED_PARTITION};
 use crate::monitor::{self, Monitor};
+use crate::persistence::{Crash, Mode, Saves};
 use crate::run_result::{FaultCoverage, Outage, PortStats, RunResult};
 use crate::stop_guard::StopGuard;
 use crate::target::hoard::EVICTED;
@@ -40,9 +43,10 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for filling the memory.
 const FILL_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Number of clients that follow redirections, and of clients that let nodes forward their commands.
-const CLUSTER_CLIENTS_COUNT: u32 = 6;
-const ANY_KEY_CLIENTS_COUNT: u32 = 2;
+/// Number of clients, and of those that use the less usual kind of port: the any-key ports, or in a standalone cluster
+/// the cluster ports.
+const CLIENTS_COUNT: u32 = 8;
+const OTHER_CLIENTS_COUNT: u32 = 2;
 
 /// Interval at which clients switch to other keys.
 const KEY_ROTATION: Duration = Duration::from_secs(5);
@@ -77,6 +81,8 @@ pub struct RunOptions {
     pub nodes_count: usize,
     /// Memory limit of each node in MiB, which is always reached; 0: none.
     pub memory_mib: u64,
+    /// Mode of the data folders, if nodes have them.
+    pub mode: Option<Mode>,
     /// Node that is slow during the whole run.
     pub slow_node: Option<usize>,
     /// Maximum time for which a partition may reject writes although a majority of its replicas is healthy.
@@ -144,7 +150,8 @@ pub fn run(
     let planned = fault_coverage(options, &injection_log, unsupported_reason);
     let outages = throughput::outages(&history, &partitions, injection_log.probed_ms);
     let complaints = complaints(target, options, &testbed, &injection_log, &planned, &outages);
-    let port_stats = port_stats(target, &testbed, &history);
+    let port_stats = port_stats(target, &testbed, &partitions, &history);
+    let (rules, crashes) = (options.rules(), injection_log.crashes.as_slice());
     let step = STEP_MS_MIN.max(injection_log.ended_ms / STEPS_MAX);
     let mut campaign = RunResult {
         target: target.title(),
@@ -155,7 +162,7 @@ pub fn run(
         faults_ended: injection_log.repaired_ms,
         ended: injection_log.ended_ms,
         nodes: testbed.names(),
-        verdict: verdict::check_run(&history, &options.rules(), &planned, &port_stats, complaints),
+        verdict: verdict::check_run(&history, &rules, crashes, &planned, &port_stats, complaints),
         planned,
         port_stats,
         throughput: throughput::steps(&history, step, injection_log.ended_ms),
@@ -250,19 +257,37 @@ fn outage_complaints(
 
 /// Operation counters of each group of ports. Excludes probes and final reads, which would hide a port that
 /// does not work.
-fn port_stats(target: &dyn Target, testbed: &Testbed<'_>, history: &[Operation]) -> Vec<PortStats> {
+fn port_stats(
+    target: &dyn Target,
+    testbed: &Testbed<'_>,
+    partitions: &Partitions,
+    history: &[Operation],
+) -> Vec<PortStats> {
     let stats = |name, clients| verdict::port_stats(name, &clients, history);
-    let all = CLUSTER_CLIENTS_COUNT + ANY_KEY_CLIENTS_COUNT;
+    let cluster_count = cluster_clients_count(partitions);
     match testbed.bootstrap_nodes().iter().any(|addr| target.any_key(addr).is_some()) {
         true => vec![
-            stats("cluster ports", 0..CLUSTER_CLIENTS_COUNT),
-            stats("any-key ports", CLUSTER_CLIENTS_COUNT..all),
+            stats("cluster ports", 0..cluster_count),
+            stats("any-key ports", cluster_count..CLIENTS_COUNT),
         ],
-        false => vec![stats("cluster ports", 0..all)],
+        false => vec![stats("cluster ports", 0..CLIENTS_COUNT)],
     }
 }
 
 type Partitions = Vec<(u16, SlotRange)>;
+
+fn is_standalone(partitions: &Partitions) -> bool {
+    partitions.iter().any(|&(number, _)| number == UNSHARDED_PARTITION)
+}
+
+/// Number of clients that follow redirections. The others let nodes forward their commands.
+fn cluster_clients_count(partitions: &Partitions) -> u32 {
+    if is_standalone(partitions) {
+        OTHER_CLIENTS_COUNT
+    } else {
+        CLIENTS_COUNT - OTHER_CLIENTS_COUNT
+    }
+}
 
 /// Runs clients and faults, repairs everything, and reads all keys.
 fn run_workload<'t>(
@@ -300,9 +325,11 @@ fn run_workload<'t>(
         }
         let partitions =
             target.partitions(testbed.bootstrap_nodes()).map_err(anyhow::Error::msg)?;
+        let any_keys = testbed.bootstrap_nodes().iter().filter_map(|addr| target.any_key(addr));
         let workload = Workload::new(options.seed)
+            .with_unsharded_ports(any_keys.filter(|_| is_standalone(&partitions)).collect())
             .with_mix(workload_mix(options.duration))
-            .with_last_writes(LastWrites::new(partitions.iter().map(|&(_, slots)| slots)));
+            .with_last_writes(LastWrites::new(partitions.clone()));
         monitor.start_recording(workload.begun());
         let injection_log = run_clients_and_faults(
             target,
@@ -330,40 +357,73 @@ fn run_clients_and_faults<'t>(
     let nodes = testbed.bootstrap_nodes().to_vec();
     let listens: Vec<_> = nodes.iter().map(|addr: &NodeAddr| addr.ports.listen()).collect();
     let any_keys: Vec<_> = nodes.iter().filter_map(|addr| target.any_key(addr)).collect();
+    let saves = &Saves::default();
+    let needs_saves = options.mode == Some(Mode::Snapshot) && !any_keys.is_empty();
     let mut injection_log = thread::scope(|scope| {
-        for number in 0..CLUSTER_CLIENTS_COUNT + ANY_KEY_CLIENTS_COUNT {
-            let uses_any_key = number >= CLUSTER_CLIENTS_COUNT && !any_keys.is_empty();
+        for number in 0..CLIENTS_COUNT {
+            let uses_any_key = number >= cluster_clients_count(partitions) && !any_keys.is_empty();
             let seeds = if uses_any_key { any_keys.clone() } else { listens.clone() };
             let tracks = !uses_any_key && number % 2 == 1;
             scope.spawn(move || workload.run_client(number, seeds, tracks));
         }
-        let probes = probes(partitions, [&listens, &any_keys]);
+        let probes = probes(workload, partitions, [&listens, &any_keys]);
         let with = |timeout| probes.clone().into_iter().map(move |probe| (probe, timeout));
         let probes = PROBE_TIMEOUTS.into_iter().flat_map(with);
-        for (((slot, seeds), timeout), number) in
-            probes.zip(CLUSTER_CLIENTS_COUNT + ANY_KEY_CLIENTS_COUNT..)
-        {
+        for (((slot, seeds), timeout), number) in probes.zip(CLIENTS_COUNT..) {
             scope.spawn(move || workload.probe(number, slot, seeds, timeout));
         }
         let stop_guard = workload.stop_on_drop();
+        let (addrs, begun, stop) = (&any_keys, workload.begun(), stop_guard.stop_flag());
         if options.memory_mib > 0 {
             // Exceeds the total memory even if each key is stored on one node only.
             let full_bytes = (options.memory_mib << 20) * options.nodes_count as u64;
-            let (seeds, stop) = (listens.clone(), stop_guard.stop_flag());
-            scope.spawn(move || filler::keep_full(seeds, full_bytes, stop));
+            for seeds in [listens.as_slice()].into_iter().chain(workload.unsharded_ports()) {
+                scope.spawn(move || filler::keep_full(seeds.to_vec(), full_bytes, stop));
+            }
             await_evictions(monitor);
         }
-        let (addrs, begun, stop) = (&any_keys, workload.begun(), stop_guard.stop_flag());
-        let run =
-            move || transactions::blocking::run(options.seed, addrs, begun, options.duration, stop);
+        if needs_saves {
+            scope.spawn(move || saves.run(addrs, begun, stop));
+        }
+        let keyspace = workload.keyspace(addrs);
+        let run = move || {
+            transactions::blocking::run(
+                options.seed,
+                addrs,
+                keyspace,
+                begun,
+                options.duration,
+                stop,
+            )
+        };
         let transactions = (!addrs.is_empty()).then(|| scope.spawn(run));
-        let log = Nemesis::new(options, kinds, testbed, monitor, workload, listens.clone()).run();
+        let log = Nemesis::new(options, kinds, testbed, monitor, workload, saves).run();
         drop(stop_guard);
-        let report = transactions.map(|thread| thread.join().expect("clients do not panic"));
+        let transactions = transactions.map(|thread| thread.join().expect("clients do not panic"));
+        let report = transactions.map(|it| it.finish_after(log.crashes.as_slice()));
         InjectionLog { transactions: report.unwrap_or_default(), ..log }
     });
+    if needs_saves && saves.last().is_none() {
+        injection_log.add_complaint("not tested: no SAVE succeeded".to_owned());
+    }
+    complete_log(options, monitor, workload, &listens, injection_log)
+}
+
+/// Reads all keys, and adds the observations of the clients and of the monitor.
+fn complete_log(
+    options: &RunOptions,
+    monitor: &Monitor<'_>,
+    workload: &Workload,
+    listens: &[SocketAddr],
+    mut injection_log: InjectionLog,
+) -> InjectionLog {
+    for Crash { durable_until, at } in injection_log.crashes.as_slice() {
+        progress::print_line(&format!(
+            "the crash at {at:.3?} may undo writes from {durable_until:.3?} on"
+        ));
+    }
     progress::print_line("reading all written keys");
-    let unread = workload.read_all(&listens);
+    let unread = workload.read_all(listens);
     if let Some(first) = unread.first() {
         let count = unread.len();
         injection_log.add_complaint(format!("{count} keys were not read, the first is {first}"));
@@ -381,13 +441,22 @@ fn run_clients_and_faults<'t>(
     injection_log
 }
 
-/// Returns a slot of each partition with the addresses of each kind of port. If clients of one kind cannot
-/// reach the leader, the partition may still accept the writes of others.
-fn probes(partitions: &Partitions, ports: [&Vec<SocketAddr>; 2]) -> Vec<(Slot, Vec<SocketAddr>)> {
+/// Returns a slot of each partition with the addresses of each kind of port that serves it. If clients of one kind
+/// cannot reach the leader, the partition may still accept the writes of others.
+fn probes(
+    workload: &Workload,
+    partitions: &Partitions,
+    ports: [&Vec<SocketAddr>; 2],
+) -> Vec<(Slot, Vec<SocketAddr>)> {
     let slot = |slots: SlotRange| slots.iter().next().expect("a slot range is not empty");
     let ports = ports.into_iter().filter(|seeds| !seeds.is_empty());
     ports
-        .flat_map(|seeds| partitions.iter().map(|&(_, slots)| (slot(slots), seeds.clone())))
+        .flat_map(|seeds| {
+            let served = partitions
+                .iter()
+                .filter(|it| Keyspace::of_partition(it.0) == workload.keyspace(seeds));
+            served.map(|&(_, slots)| (slot(slots), seeds.clone()))
+        })
         .collect()
 }
 
@@ -406,7 +475,7 @@ fn has_evicted(monitor: &Monitor<'_>) -> bool {
 
 /// Client operations for a run of this length.
 fn workload_mix(length: Duration) -> Mix {
-    let clients = u64::from(CLUSTER_CLIENTS_COUNT + ANY_KEY_CLIENTS_COUNT);
+    let clients = u64::from(CLIENTS_COUNT);
     let pause_ms = clients * milliseconds(length) / OPERATIONS_MAX;
     Mix {
         pause_ms_max: PAUSE_MS_MAX.max(2 * pause_ms),
@@ -521,11 +590,11 @@ mod tests {
         let half = |first, end| SlotRange::new(first, end).unwrap();
         let partitions = vec![(0, half(0, middle)), (1, half(middle, Slot::COUNT))];
         let [listens, any_keys] = [1, 2].map(|port| vec![SocketAddr::from(([127, 0, 0, 1], port))]);
-        let found = probes(&partitions, [&listens, &any_keys]);
+        let found = probes(&Workload::new(0), &partitions, [&listens, &any_keys]);
         let expected = [&listens, &any_keys].map(|seeds| {
             [0, middle].map(|slot| (Slot::new(slot).unwrap(), seeds.clone())).to_vec()
         });
         assert_eq!(found, expected.concat());
-        assert_eq!(probes(&partitions, [&listens, &Vec::new()]).len(), 2);
+        assert_eq!(probes(&Workload::new(0), &partitions, [&listens, &Vec::new()]).len(), 2);
     }
 }

@@ -57,6 +57,7 @@ impl RunResult {
     pub(crate) fn add_transactions(&mut self, report: &TransactionReport) {
         let violations = self.verdict.violation.take().into_iter().chain(report.violation.clone());
         self.verdict.violation = violations.reduce(|one, other| format!("{one}\n{other}"));
+        self.verdict.undone_writes += report.undone_count;
         self.verdict.complaints.extend_from_slice(&report.complaints);
         self.other_counters.extend_from_slice(&report.counters);
     }
@@ -150,6 +151,10 @@ pub struct Verdict {
     pub objects: u64,
     /// Acknowledged writes that no later read returns although nothing overwrote them.
     pub lost_writes: Vec<String>,
+    /// Number of acknowledged writes that crashes have undone, as the mode of persistence permits. They are not in
+    /// `lost_writes`. Approximate: a history does not show the fate of every write.
+    #[serde(default)]
+    pub undone_writes: u64,
     /// Explanation of a linearizability violation, if there is one. Includes transactions: strict
     /// serializability is the linearizability of a whole database.
     pub violation: Option<String>,

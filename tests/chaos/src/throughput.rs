@@ -1,8 +1,9 @@
 //! Throughput in equal time steps, and write outages of partitions. Pure.
 
 use scatterhoard_check::history::{Operation, Outcome};
-use scatterhoard_ring::{Slot, SlotRange};
+use scatterhoard_ring::SlotRange;
 
+use crate::keyspace::partition_index;
 use crate::run_result::{Outage, TimeBucket};
 
 const NS_PER_MS: u64 = 1_000_000;
@@ -51,9 +52,7 @@ pub fn outages(
     for operation in history.iter().filter(|operation| !operation.action.is_read()) {
         let Outcome::Done { at, .. } = operation.outcome else { continue };
         for key in operation.action.keys() {
-            let slot = Slot::for_key(key);
-            let index = partitions.iter().position(|(_, slots)| slots.contains(slot));
-            if let Some(index) = index {
+            if let Some(index) = partition_index(partitions, key) {
                 written[index].push(at / NS_PER_MS);
             }
         }
@@ -79,6 +78,7 @@ pub fn outages(
 #[cfg(test)]
 mod tests {
     use scatterhoard_check::history::{Action, Answer};
+    use scatterhoard_ring::Slot;
 
     use super::*;
 

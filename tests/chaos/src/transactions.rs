@@ -1,9 +1,10 @@
 //! Transaction workload: clients read lists and append to them with transactions, scripts and single commands,
-//! in the sharded database 0 and in two unsharded ones. The history must be strictly serializable, and keep the
+//! in database 0 and in two unsharded ones. The history must be strictly serializable, and keep the
 //! order of each pipeline.
 //!
 //! Chaos runs and the simulation share this code: sockets and time are behind [`Transport`]. A list is a string
-//! of tokens. Lists have no TTL, so `volatile-*` policies never evict them; other policies cannot be used.
+//! of tokens. Lists have no TTL, so `volatile-*` policies never evict them; other policies need
+//! [`TransactionWorkload::forget_reads`].
 //!
 //! After `-INDOUBT`, a timeout or a lost connection, a transaction may take effect as a whole at any later time. After a
 //! rejection, or nil after `WATCH`, it must never take effect. An unexpected error fails the run. Clients also watch keys
@@ -12,15 +13,16 @@
 pub(crate) mod blocking;
 mod client;
 mod request;
+mod rollback;
 
 use std::ops::Range;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_check::failure::Failure::Inconclusive;
-use scatterhoard_check::serializable::pipelines::{self, Part, PipelineHistory};
 use scatterhoard_check::serializable::{Completion, Key, Token, Transaction};
 
+use crate::persistence::Crash;
 use crate::resp::Value;
 pub use client::TransactionClient;
 use request::Form;
@@ -62,12 +64,13 @@ pub trait Transport {
 pub struct TransactionWorkload {
     seed: u64,
     first_uses: [Duration; 2],
+    is_database_0_sharded: bool,
     state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    history: PipelineHistory,
+    pipelines: Vec<Vec<Transaction>>,
     last_token: Token,
     writes_counts: [u64; DATABASES_COUNT as usize],
     /// Number of times that `EXEC` returned nil after a watched key had expired.
@@ -82,6 +85,8 @@ pub struct TransactionReport {
     pub history: Vec<Transaction>,
     /// Explanation of a violation of strict serializability, if there is one.
     pub violation: Option<String>,
+    /// Number of acknowledged writes that crashes have undone, as the mode of persistence permits.
+    pub undone_count: u64,
     /// Unexpected replies, lists that could not be read, and parts of the workload that never succeeded.
     pub complaints: Vec<String>,
     /// Counters with their display names.
@@ -93,7 +98,13 @@ impl TransactionWorkload {
     /// faults.
     #[must_use]
     pub fn new(seed: u64, first_uses: [Duration; 2]) -> Self {
-        Self { seed, first_uses, state: Mutex::default() }
+        Self { seed, first_uses, is_database_0_sharded: true, state: Mutex::default() }
+    }
+
+    /// Uses several slots and undeclared keys in database 0, too.
+    #[must_use]
+    pub fn with_unsharded_database_0(self) -> Self {
+        Self { is_database_0_sharded: false, ..self }
     }
 
     /// Number of acknowledged transactions that changed a database, which is below [`DATABASES_COUNT`].
@@ -102,14 +113,32 @@ impl TransactionWorkload {
         self.state.lock().writes_counts[usize::from(database)]
     }
 
+    /// Leaves out the reads of each list that ended after the time at which it may have been evicted or flushed.
+    pub fn forget_reads(&self, removed_at: impl Fn(&Key) -> Option<Duration>) {
+        let is_void =
+            |key: &Key, at| removed_at(key).is_some_and(|it| it <= Duration::from_micros(at));
+        for Transaction { steps, outcome, .. } in self.state.lock().pipelines.iter_mut().flatten() {
+            let Completion::Done { lists, at } = outcome else { continue };
+            let mut reads = steps.iter().filter(|step| step.is_read());
+            lists.retain(|_| reads.next().is_some_and(|read| !is_void(read.key(), *at)));
+            steps.retain(|step| !step.is_read() || !is_void(step.key(), *at));
+        }
+    }
+
     /// Removes the history and checks it. All clients must have stopped, and one must have
     /// [read all lists](TransactionClient::read_all).
     #[must_use]
     pub fn finish(&self) -> TransactionReport {
-        let State { history, writes_counts, expired_watches_count, mut problems, .. } =
+        self.finish_after(&[])
+    }
+
+    /// As [`Self::finish`], after crashes that may undo transactions.
+    #[must_use]
+    pub fn finish_after(&self, crashes: &[Crash]) -> TransactionReport {
+        let State { pipelines, writes_counts, expired_watches_count, mut problems, .. } =
             std::mem::take(&mut *self.state.lock());
-        let violation = history.check().err().map(|it| it.to_string());
-        let history = history.transactions().to_vec();
+        let rollback::Checked { violation, undone_count } = rollback::check(&pipelines, crashes);
+        let history: Vec<_> = pipelines.into_iter().flatten().collect();
         let count = |matches: &dyn Fn(&Transaction) -> bool| {
             history.iter().filter(|it| matches(it)).count() as u64
         };
@@ -130,7 +159,16 @@ impl TransactionWorkload {
             ("violations of strict serializability", violation.is_some().into()),
         ];
         counters.extend(others.map(|(name, count)| (name.to_owned(), count)));
-        TransactionReport { history, violation, complaints: problems, counters }
+        TransactionReport { history, violation, undone_count, complaints: problems, counters }
+    }
+
+    fn is_sharded(&self, database: u8) -> bool {
+        database == 0 && self.is_database_0_sharded
+    }
+
+    fn list_key(&self, database: u8, number: u64) -> Key {
+        let named_like = if self.is_sharded(database) { 0 } else { 1 };
+        Key { database, ..list_key(named_like, number) }
     }
 
     fn is_in_use(&self, database: u8, now: Duration) -> bool {
@@ -157,10 +195,7 @@ impl TransactionWorkload {
                 state.writes_counts[usize::from(append.key().database)] += 1;
             }
         }
-        state.history.record(pipeline.into_iter().map(|transaction| pipelines::Command {
-            is_fence: false,
-            parts: vec![Part { partition: 0, transaction }],
-        }));
+        state.pipelines.push(pipeline);
     }
 
     fn record_problem(&self, problem: String) {

@@ -1,11 +1,14 @@
 //! Verdict on a chaos run. Pure.
 
+mod rollback;
+
 use std::ops::Range;
 use std::time::Duration;
 
 use scatterhoard_check::history::{Operation, lost_writes};
 use scatterhoard_check::linear::{self, Rules};
 
+use crate::persistence::Crash;
 use crate::pipeline_order;
 use crate::run_result::{FaultCoverage, PortStats, Verdict};
 
@@ -43,11 +46,12 @@ pub fn rules_with_eviction() -> Rules {
 
 /// Checks a history with these rules, and adds problems found elsewhere. Not tested, and therefore a problem:
 /// a planned fault that never happened, and ports with too few successful operations. The commands of a
-/// pipeline must be executed in order.
+/// pipeline must be executed in order. Only the `crashes` may undo writes.
 #[must_use]
 pub fn check_run(
     history: &[Operation],
     rules: &Rules,
+    crashes: &[Crash],
     planned: &[FaultCoverage],
     port_stats: &[PortStats],
     mut complaints: Vec<String>,
@@ -63,7 +67,10 @@ pub fn check_run(
     if done < DONE_MIN {
         complaints.push(format!("not tested: only {done} operations were answered"));
     }
-    let writes = lost_writes(history);
+    let surviving = rollback::surviving(history, rules, crashes);
+    let undone =
+        history.iter().zip(&surviving).filter(|(it, kept)| it != kept && !it.action.is_read());
+    let writes = lost_writes(&surviving);
     let lost_writes = writes.lost.iter().map(|lost| {
         let read = match &lost.read {
             Some(read) => format!("{:?} was read", read.escape_ascii().to_string()),
@@ -76,11 +83,12 @@ pub fn check_run(
         operations: history.len() as u64,
         objects: 0,
         lost_writes: lost_writes.collect(),
+        undone_writes: undone.count() as u64,
         violation: None,
         too_hard: Vec::new(),
         complaints,
     };
-    match linear::check_with_rules(rules, history) {
+    match linear::check_with_rules(rules, &surviving) {
         linear::Verdict::Linearizable { objects, .. } => verdict.objects = objects as u64,
         linear::Verdict::Violation(violation) => verdict.violation = Some(violation.explanation),
         linear::Verdict::TooHard { object, operations } => {
@@ -114,7 +122,7 @@ const fn is_done(operation: &Operation) -> bool {
 }
 
 fn nanoseconds(time: Duration) -> u64 {
-    u64::try_from(time.as_nanos()).expect("a few seconds fit into u64")
+    u64::try_from(time.as_nanos()).expect("the duration of a run fits into u64")
 }
 
 #[cfg(test)]
@@ -140,7 +148,7 @@ mod tests {
     }
 
     fn check(history: &[Operation]) -> Verdict {
-        check_run(history, &rules(), &happened(1), &[], Vec::new())
+        check_run(history, &rules(), &[], &happened(1), &[], Vec::new())
     }
 
     #[test]
@@ -189,23 +197,24 @@ mod tests {
         let mut history = correct_history();
         history.push(done(second, Action::set_for("lease", "v", 10 * second), Answer::Done));
         history.push(done(2 * second, Action::get("lease"), Answer::nil()));
-        let check = |rules: Rules| check_run(&history, &rules, &happened(1), &[], Vec::new());
+        let check = |rules: Rules| check_run(&history, &rules, &[], &happened(1), &[], Vec::new());
         assert!(!check(rules()).is_good());
         assert!(check(rules_with_eviction()).is_good());
         // A key without a deadline is never evicted.
         history.push(done(3 * second, Action::get("k0"), Answer::nil()));
         assert!(
-            !check_run(&history, &rules_with_eviction(), &happened(1), &[], Vec::new()).is_good()
+            !check_run(&history, &rules_with_eviction(), &[], &happened(1), &[], Vec::new())
+                .is_good()
         );
     }
 
     #[test]
     fn a_planned_fault_that_never_happened_fails_the_campaign() {
-        let verdict = check_run(&correct_history(), &rules(), &happened(0), &[], Vec::new());
+        let verdict = check_run(&correct_history(), &rules(), &[], &happened(0), &[], Vec::new());
         assert_eq!(verdict.complaints, ["not tested: planned fault cut did not happen"]);
         let unable =
             FaultCoverage { unable: Some("no network".to_owned()), ..happened(0)[0].clone() };
-        assert!(check_run(&correct_history(), &rules(), &[unable], &[], Vec::new()).is_good());
+        assert!(check_run(&correct_history(), &rules(), &[], &[unable], &[], Vec::new()).is_good());
     }
 
     #[test]
@@ -232,7 +241,8 @@ mod tests {
     fn ports_with_too_few_successful_operations_count_as_untested() {
         let complaints = |requested, done| {
             let stats = PortStats { name: "any-key ports".to_owned(), requested, done };
-            check_run(&correct_history(), &rules(), &happened(1), &[stats], Vec::new()).complaints
+            check_run(&correct_history(), &rules(), &[], &happened(1), &[stats], Vec::new())
+                .complaints
         };
         assert!(complaints(300, 100).is_empty());
         assert_eq!(

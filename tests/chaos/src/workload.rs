@@ -14,6 +14,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::client::{CallOutcome, Client};
 use crate::collections::Collections;
+use crate::keyspace::{Keyspace, partition_index};
 use crate::pipeline_order;
 use crate::resp::Value;
 use crate::stop_guard::StopGuard;
@@ -97,7 +98,9 @@ pub struct Workload {
     begun: Instant,
     seed: u64,
     mix: Mix,
-    collections: Collections,
+    /// One for each [`Keyspace`].
+    collections: [Collections; 2],
+    unsharded_ports: Vec<SocketAddr>,
     stop: AtomicBool,
     done_count: AtomicU64,
     pipelined: AtomicU64,
@@ -115,7 +118,9 @@ impl Workload {
             begun: Instant::now(),
             seed,
             mix: Mix::default(),
-            collections: Collections::new(POP_TIMEOUT_MS),
+            collections: [Keyspace::Sharded, Keyspace::Unsharded]
+                .map(|it| Collections::new(POP_TIMEOUT_MS).with_key_suffix(it.suffix())),
+            unsharded_ports: Vec::new(),
             stop: AtomicBool::new(false),
             done_count: AtomicU64::new(0),
             pipelined: AtomicU64::new(0),
@@ -137,6 +142,22 @@ impl Workload {
     pub fn with_last_writes(mut self, last_writes: LastWrites) -> Self {
         self.last_writes = Some(last_writes);
         self
+    }
+
+    /// Sets the ports that have their own, unsharded database 0. Their clients use other keys.
+    pub(crate) fn with_unsharded_ports(mut self, ports: Vec<SocketAddr>) -> Self {
+        self.unsharded_ports = ports;
+        self
+    }
+
+    /// The ports of the unsharded database 0, if there is one.
+    pub(crate) fn unsharded_ports(&self) -> Option<&[SocketAddr]> {
+        (!self.unsharded_ports.is_empty()).then_some(&self.unsharded_ports)
+    }
+
+    /// The database 0 of these ports.
+    pub(crate) fn keyspace(&self, seeds: &[SocketAddr]) -> Keyspace {
+        if self.unsharded_ports() == Some(seeds) { Keyspace::Unsharded } else { Keyspace::Sharded }
     }
 
     /// The recorded operations, with times in nanoseconds since the creation of the workload.
@@ -190,15 +211,16 @@ impl Workload {
             let client = Client::new(seeds.clone()).with_first_seed(seed);
             if tracks { client.with_tracking() } else { client }
         };
+        let keyspace = self.keyspace(&seeds);
         let mut client = connect(number as usize);
         let mut count = 0;
         while !self.stop.load(Ordering::Relaxed) {
             if self.mix.pipelines && rng.random_range(0..PIPELINE_AFTER) == 0 {
-                let actions = self.draw_pipeline(&mut rng, number, count);
+                let actions = self.draw_pipeline(&mut rng, keyspace, number, count);
                 count += u32::try_from(actions.len()).expect("a pipeline is short");
                 self.execute_pipeline(number, &mut client, actions);
             } else {
-                let action = self.draw_action(&mut rng, number, count);
+                let action = self.draw_action(&mut rng, keyspace, number, count);
                 count += 1;
                 self.execute(number, &mut client, action);
             }
@@ -215,10 +237,11 @@ impl Workload {
             .map(|tag| tag.to_string())
             .find(|tag| Slot::for_key(tag.as_bytes()) == slot)
             .expect("every slot has keys");
+        let keyspace = self.keyspace(&seeds);
         let mut client = Client::new(seeds).with_first_seed(number as usize).with_timeout(timeout);
         let mut count = 0;
         while !self.stop.load(Ordering::Relaxed) {
-            let key = format!("{{{tag}}}:probe{}", self.key_suffix());
+            let key = format!("{{{tag}}}:probe{}", self.key_suffix(keyspace));
             let (action, start) =
                 (Action::set(key, format!("{number}.{count}")), self.begun.elapsed());
             let (pending, outcome) = self.send(number, &mut client, &action);
@@ -258,10 +281,12 @@ impl Workload {
         let deadline =
             Instant::now() + FINAL_READS_TIMEOUT + FINAL_READS_TIMEOUT_PER_KEY * keys_count;
         let read = |keys: &[(&Bytes, Action)]| {
-            let mut client = Client::new(seeds.to_vec());
-            let unread = keys.iter().filter(|(_, read)| {
+            let mut clients =
+                [seeds, self.unsharded_ports().unwrap_or(seeds)].map(|it| Client::new(it.to_vec()));
+            let unread = keys.iter().filter(|(key, read)| {
+                let client = &mut clients[Keyspace::of_key(key) as usize];
                 let mut attempts = (0..10).take_while(|_| Instant::now() < deadline);
-                !attempts.any(|_| self.execute(READER, &mut client, read.clone()))
+                !attempts.any(|_| self.execute(READER, client, read.clone()))
             });
             unread.map(|(key, _)| key.escape_ascii().to_string()).collect::<Vec<_>>()
         };
@@ -307,7 +332,7 @@ impl Workload {
                 Ok(answer) => {
                     let now = self.now();
                     pending.done(answer, now);
-                    self.collections.settle(action);
+                    self.collections.iter().for_each(|it| it.settle(action));
                     self.done_count.fetch_add(1, Ordering::Relaxed);
                     if let Some(last_writes) =
                         self.last_writes.as_ref().filter(|_| !action.is_read())
@@ -327,7 +352,7 @@ impl Workload {
             },
             CallOutcome::Refused(_) => {
                 pending.refused(self.now());
-                self.collections.settle(action);
+                self.collections.iter().for_each(|it| it.settle(action));
                 false
             }
             CallOutcome::Unknown(_) => {
@@ -342,27 +367,30 @@ impl Workload {
     }
 
     /// Suffix of the keys that are currently used.
-    fn key_suffix(&self) -> String {
+    fn key_suffix(&self, keyspace: Keyspace) -> String {
         self.mix.key_rotation.map_or_else(String::new, |interval| {
             format!(".{}", self.begun.elapsed().as_nanos() / interval.as_nanos().max(1))
-        })
+        }) + keyspace.suffix()
     }
 
     /// Selects the next operation. Each value is written only once, so that the check detects more errors.
-    fn draw_action(&self, rng: &mut StdRng, number: u32, count: u32) -> Action {
+    fn draw_action(&self, rng: &mut StdRng, keyspace: Keyspace, number: u32, count: u32) -> Action {
         let value = format!("{number}.{count}");
-        let suffix = self.key_suffix();
+        let suffix = self.key_suffix(keyspace);
         let register = format!("register:{}{suffix}", rng.random_range(0..REGISTERS_COUNT));
         let counter = format!("counter:{}{suffix}", rng.random_range(0..COUNTERS_COUNT));
         let text = format!("text:{}{suffix}", rng.random_range(0..TEXTS_COUNT));
         let pair = rng.random_range(0..PAIRS_COUNT);
-        let pair = |side| format!("{{pair:{pair}{suffix}}}:{side}");
+        let pair = |side| match keyspace {
+            Keyspace::Sharded => format!("{{pair:{pair}{suffix}}}:{side}"),
+            Keyspace::Unsharded => format!("pair:{pair}:{side}{suffix}"),
+        };
         let (left, right) = (pair("left"), pair("right"));
         if self.mix.expiring_keys && rng.random_range(0..10) == 0 {
             return draw_expiring_key(rng, &suffix, value);
         }
         if self.mix.collections && rng.random_range(0..8) == 0 {
-            return self.collections.draw(rng, value);
+            return self.collections[keyspace as usize].draw(rng, value);
         }
         match rng.random_range(0..100) {
             0..20 => Action::get(register),
@@ -379,20 +407,26 @@ impl Workload {
             80..83 => Action::get(text),
             83..87 => Action::set_many([(left, value.clone()), (right, value)]),
             87..91 => Action::get_many([left, right]),
-            _ => Action::set(format!("once:{value}"), value),
+            _ => Action::set(format!("once:{value}{}", keyspace.suffix()), value),
         }
     }
 
     /// Selects the next pipeline: random operations, or words whose order is checked, followed by a read.
-    fn draw_pipeline(&self, rng: &mut StdRng, number: u32, count: u32) -> Vec<Action> {
+    fn draw_pipeline(
+        &self,
+        rng: &mut StdRng,
+        keyspace: Keyspace,
+        number: u32,
+        count: u32,
+    ) -> Vec<Action> {
         let length = rng.random_range(PIPELINED_COUNT);
         if rng.random() {
             return (0..length)
-                .map(|position| self.draw_action(rng, number, count + position))
+                .map(|position| self.draw_action(rng, keyspace, number, count + position))
                 .collect();
         }
         let key = rng.random_range(0..ORDERS_COUNT);
-        let key = format!("{}{key}{}", pipeline_order::PREFIX, self.key_suffix());
+        let key = format!("{}{key}{}", pipeline_order::PREFIX, self.key_suffix(keyspace));
         let append =
             |position| Action::append(key.clone(), pipeline_order::word(number, count, position));
         (0..length).map(append).chain([Action::get(key.clone())]).collect()
@@ -414,22 +448,24 @@ fn draw_expiring_key(rng: &mut StdRng, suffix: &str, value: String) -> Action {
 /// Time of the last successful write to each partition, for monitoring.
 #[derive(Debug)]
 pub struct LastWrites {
-    partitions: Vec<(SlotRange, AtomicU64)>,
+    partitions: Vec<(u16, SlotRange)>,
+    /// One for each partition.
+    times_ns: Vec<AtomicU64>,
     longest_gap_ns: AtomicU64,
 }
 
 impl LastWrites {
-    /// Creates the record for partitions with these slots.
+    /// Creates the record for partitions with these numbers and slots.
     #[must_use]
-    pub fn new(partitions: impl IntoIterator<Item = SlotRange>) -> Self {
-        let partitions = partitions.into_iter().map(|slots| (slots, AtomicU64::new(0))).collect();
-        Self { partitions, longest_gap_ns: AtomicU64::new(0) }
+    pub fn new(partitions: Vec<(u16, SlotRange)>) -> Self {
+        let times_ns = partitions.iter().map(|_| AtomicU64::new(0)).collect();
+        Self { partitions, times_ns, longest_gap_ns: AtomicU64::new(0) }
     }
 
     /// Returns the longest time without a successful write in any partition until now.
     #[must_use]
     pub fn longest_gap_ns(&self, now_ns: u64) -> u64 {
-        let gaps = self.partitions.iter().map(|(_, last)| {
+        let gaps = self.times_ns.iter().map(|last| {
             let last = last.load(Ordering::Relaxed);
             if last > 0 { now_ns.saturating_sub(last) } else { 0 }
         });
@@ -437,16 +473,16 @@ impl LastWrites {
         gaps.max().unwrap_or(0).max(before)
     }
 
-    /// Returns true if every partition has accepted a write after `since_ns`.
+    /// Returns the time of the oldest of the partitions' last writes.
     #[must_use]
-    pub fn all_written_since(&self, since_ns: u64) -> bool {
-        self.partitions.iter().all(|(_, last)| last.load(Ordering::Relaxed) > since_ns)
+    pub fn all_written_until(&self) -> Duration {
+        let times_ns = self.times_ns.iter().map(|last| last.load(Ordering::Relaxed));
+        Duration::from_nanos(times_ns.min().unwrap_or(0))
     }
 
     fn record_write(&self, key: &[u8], now_ns: u64) {
-        let slot = Slot::for_key(key);
-        if let Some((_, last)) = self.partitions.iter().find(|(slots, _)| slots.contains(slot)) {
-            let before = last.fetch_max(now_ns, Ordering::Relaxed);
+        if let Some(index) = partition_index(&self.partitions, key) {
+            let before = self.times_ns[index].fetch_max(now_ns, Ordering::Relaxed);
             if before > 0 {
                 let gap = now_ns.saturating_sub(before);
                 self.longest_gap_ns.fetch_max(gap, Ordering::Relaxed);

@@ -278,7 +278,7 @@ prop_compose! {
         violation in option::of(text()),
         [too_hard, complaints] in [vec(text(), 0..3), vec(text(), 0..3)],
     ) -> Verdict {
-        Verdict { operations, objects, lost_writes, violation, too_hard, complaints }
+        Verdict { operations, objects, lost_writes, undone_writes: 0, violation, too_hard, complaints }
     }
 }
 

@@ -64,7 +64,26 @@ fn a_campaign_ends_with_a_verdict_and_a_report() {
 fn no_write_is_lost_when_all_nodes_are_killed_or_disks_are_full() {
     let faults = if SmallDisk::mount(1).is_ok() { "kill-all,disk-full" } else { "kill-all" };
     let words = format!("--seed 1 --minutes 0.25 --memory 0 --faults {faults}");
-    let output = Out::new("data").run_chaos(&words).stdout;
+    assert_no_violation(&Out::new("data").run_chaos(&words).stdout);
+}
+
+#[test]
+fn standalone_nodes_with_threads_lose_only_the_writes_after_a_snapshot() {
+    let out = Out::new("snapshot");
+    let words = "--seed 1 --minutes 0.1 --memory 0 --faults kill-all --fsync snapshot --standalone --threads 2";
+    let output = out.run_chaos(words).stdout;
+    assert_no_violation(&output);
+    let campaign = out.campaign();
+    assert!(campaign["verdict"]["undone_writes"].as_u64().unwrap() > 0, "{output}");
+    let leaderships = campaign["leaderships"].as_array().unwrap();
+    assert!(
+        leaderships.iter().any(|it| it["partition"] == 8),
+        "the unsharded database is observed"
+    );
+}
+
+#[track_caller]
+fn assert_no_violation(output: &str) {
     for line in ["lost writes: 0", "linearizable", "violations of strict serializability: 0"] {
         assert!(output.lines().any(|it| it == line), "{line}: {output}");
     }

@@ -131,6 +131,7 @@ fn no_verdict() -> Verdict {
         operations: 0,
         objects: 0,
         lost_writes: Vec::new(),
+        undone_writes: 0,
         violation: None,
         too_hard: Vec::new(),
         complaints: Vec::new(),

@@ -1,7 +1,6 @@
 //! Chaos tests on a cluster of real processes; `scripts/chaos` builds and runs this program.
 
 use std::env;
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
@@ -20,7 +19,7 @@ use scatterhoard_chaos::target::redis_cluster::{self, RedisCluster};
 /// Clients read and write while nodes are killed, paused, isolated and restarted, packets are lost, delayed
 /// and reordered, and clocks are wrong. Then all faults end, the cluster has to recover completely, all keys
 /// are read, and the history of every key is checked: it must be linearizable, and no acknowledged write may
-/// be lost. Transactions and scripts must be strictly serializable.
+/// be lost, except as --fsync permits. Transactions and scripts must be strictly serializable.
 ///
 /// Nothing outside the cluster is changed: nodes run in network namespaces that exist only while this program
 /// runs. That needs Linux, the programs `ip`, `nsenter` and `unshare` (packages iproute2 and
@@ -126,11 +125,11 @@ fn compare(cli: &Cli) -> anyhow::Result<ExitCode> {
     for kind in [TargetKind::Hoard, TargetKind::RedisCluster] {
         let dir = out.join(kind.name());
         let status = Command::new(env::current_exe()?)
-            .args(["--target", kind.name(), "--seed", &seed.to_string(), "--hoard"])
+            .args(["--target", kind.name(), "--hoard"])
             .arg(hoard_path(cli)?)
             .arg("--redis-server")
             .arg(&cli.redis_server)
-            .args(common_args(&cli.chaos))
+            .args(cli.chaos.flags(seed).split(' '))
             .arg("--out")
             .arg(&dir)
             .status()?;
@@ -145,29 +144,6 @@ fn compare(cli: &Cli) -> anyhow::Result<ExitCode> {
     println!("\n{markdown}\ncomparison: {} and {}", page.display(), table.display());
     let good = campaigns.first().is_some_and(|ours| ours.verdict.is_good());
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Options that are the same for each target.
-fn common_args(chaos: &ChaosArgs) -> Vec<OsString> {
-    let minutes = chaos.minutes.as_secs_f64() / 60.0;
-    let mut words = vec!["--minutes".to_owned(), minutes.to_string()];
-    words.extend(["--nodes".to_owned(), chaos.nodes.to_string()]);
-    words.extend(["--memory".to_owned(), chaos.memory.to_string()]);
-    words.extend(["--outage-max".to_owned(), chaos.outage_max.to_string()]);
-    if chaos.data {
-        words.push("--data".to_owned());
-    }
-    if chaos.slow_node {
-        words.push("--slow-node".to_owned());
-    }
-    if !chaos.faults.is_empty() {
-        let names: Vec<&str> = chaos.faults.iter().map(|kind| kind.name()).collect();
-        words.extend(["--faults".to_owned(), names.join(",")]);
-    }
-    if chaos.loopback {
-        words.push("--loopback".to_owned());
-    }
-    words.into_iter().map(OsString::from).collect()
 }
 
 fn read_result(path: &Path) -> anyhow::Result<RunResult> {

@@ -135,7 +135,7 @@ fn summary(campaigns: &[RunResult]) -> String {
                 0 => "no acknowledged write".to_owned(),
                 lost => format_count(lost, "acknowledged write", "acknowledged writes"),
             };
-            format!("{} lost {lost}", campaign.target)
+            format!("{} lost {lost}{}", campaign.target, super::facts::loss_qualifier(campaign))
         })
         .collect();
     if results.is_empty() {

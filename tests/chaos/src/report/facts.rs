@@ -148,9 +148,20 @@ fn longest_outage<'a>(outages: impl Iterator<Item = &'a Outage>) -> Option<Outag
         .cloned()
 }
 
+/// Words that follow "lost" if crashes have undone writes.
+pub(super) fn loss_qualifier(campaign: &RunResult) -> String {
+    match campaign.verdict.undone_writes {
+        0 => String::new(),
+        count => {
+            format!(" beyond {} that the mode may lose", format_count(count, "write", "writes"))
+        }
+    }
+}
+
 /// Headline of the result.
 pub(super) fn headline(campaign: &RunResult, facts: &Facts) -> String {
     let verdict = &campaign.verdict;
+    let beyond = loss_qualifier(campaign);
     match facts.severity {
         Severity::Violation if verdict.lost_writes.is_empty() => {
             "The history is not linearizable.".to_owned()
@@ -164,18 +175,19 @@ pub(super) fn headline(campaign: &RunResult, facts: &Facts) -> String {
             )
         }
         Severity::Untested => "Not all planned faults happened.".to_owned(),
-        Severity::OtherProblem => "Nothing was lost, but there are complaints.".to_owned(),
+        Severity::OtherProblem => format!("Nothing was lost{beyond}, but there are complaints."),
         Severity::Undecided => {
             "No loss was found, but the history was not fully checked.".to_owned()
         }
         Severity::NoOperations => "No operation was recorded.".to_owned(),
-        Severity::Passed => "Nothing was lost.".to_owned(),
+        Severity::Passed => format!("Nothing was lost{beyond}."),
     }
 }
 
 /// Summary of the result in one or two sentences.
 pub(super) fn summary(campaign: &RunResult, facts: &Facts) -> String {
     let verdict = &campaign.verdict;
+    let beyond = loss_qualifier(campaign);
     let faults = format_count(campaign.faults.len() as u64, "fault", "faults");
     let operations = format_count(verdict.operations, "operation", "operations");
     let setting = match campaign.ended {
@@ -194,7 +206,7 @@ pub(super) fn summary(campaign: &RunResult, facts: &Facts) -> String {
             format!("{setting}: no operation was recorded, so the campaign has no result.")
         }
         Severity::Passed => format!(
-            "{setting}: of {operations}, no acknowledged write was lost; the history is linearizable, \
+            "{setting}: of {operations}, no acknowledged write was lost{beyond}; the history is linearizable, \
              and {longest}."
         ),
         Severity::Violation => format!(
@@ -207,12 +219,12 @@ pub(super) fn summary(campaign: &RunResult, facts: &Facts) -> String {
             },
         ),
         Severity::Untested => format!(
-            "{setting}: no write of {operations} was lost, and {longest}, but these planned faults did not \
+            "{setting}: no write of {operations} was lost{beyond}, and {longest}, but these planned faults did not \
              happen: {}.",
             facts.untested.join(", ")
         ),
         Severity::OtherProblem => format!(
-            "{setting}: no write of {operations} was lost, and {longest}, but there {}.",
+            "{setting}: no write of {operations} was lost{beyond}, and {longest}, but there {}.",
             match verdict.complaints.len() as u64 {
                 1 => "is 1 complaint".to_owned(),
                 more => format!("are {} complaints", format_number(more)),

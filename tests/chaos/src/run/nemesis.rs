@@ -1,5 +1,7 @@
 //! Fault injection: executes the fault plan, restarts nodes that exited, and repairs everything at the end.
 
+mod restarts;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::thread;
@@ -8,6 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use scatterhoard_launch::http;
 use scatterhoard_ring::Slot;
 
+use super::crashes::Crashes;
 use super::impairment::Impairment;
 use super::progress::{self, Progress, Snapshot};
 use super::{REPLICATION_TIMEOUT, RunOptions, SLOW_PERCENT, WRITE_TIMEOUT, milliseconds};
@@ -17,6 +20,7 @@ use crate::fault::{Action, FaultKind, FaultTarget};
 use crate::filler;
 use crate::monitor::Monitor;
 use crate::net::switch::PacketStats;
+use crate::persistence::{Crash, Saves};
 use crate::plan::{EXPIRE_AFTER_MS, FaultPlan};
 use crate::resp::Connection;
 use crate::run_result::{self, Leadership};
@@ -54,6 +58,7 @@ pub(super) struct InjectionLog {
     pub(super) counters: Vec<(String, u64)>,
     /// Number of operations sent in pipelines.
     pub(super) pipelined: u64,
+    pub(super) crashes: Crashes,
     pub(super) transactions: TransactionReport,
     /// Voters of each partition, periods in which nodes could not serve or open sockets, and network
     /// disturbances.
@@ -96,6 +101,7 @@ pub(super) struct Nemesis<'a, 'b> {
     testbed: &'a mut Testbed<'b>,
     monitor: &'a Monitor<'b>,
     workload: &'a Workload,
+    saves: &'a Saves,
     listen_addrs: Vec<SocketAddr>,
     schedules: [Schedule; 2],
     /// Time since which no environment fault is active.
@@ -123,8 +129,9 @@ impl<'a, 'b> Nemesis<'a, 'b> {
         testbed: &'a mut Testbed<'b>,
         monitor: &'a Monitor<'b>,
         workload: &'a Workload,
-        listen_addrs: Vec<SocketAddr>,
+        saves: &'a Saves,
     ) -> Self {
+        let listen_addrs = testbed.bootstrap_nodes().iter().map(|it| it.ports.listen()).collect();
         let now = Instant::now();
         let schedule = |target| {
             let plan = FaultPlan::new(options.seed, target, kinds, options.nodes_count);
@@ -140,6 +147,7 @@ impl<'a, 'b> Nemesis<'a, 'b> {
             testbed,
             monitor,
             workload,
+            saves,
             listen_addrs,
             schedules: [schedule(FaultTarget::Nodes), schedule(FaultTarget::Environment)],
             fault_free_since: now,
@@ -180,6 +188,12 @@ impl<'a, 'b> Nemesis<'a, 'b> {
         }
         self.repair_all();
         self.await_recovery(&mut progress);
+        if self.log.fault_counts.contains_key(&FaultKind::KillAll)
+            && self.permitted_loss().is_some()
+            && self.log.complaints.is_empty()
+        {
+            self.stop_all(&mut progress);
+        }
         if self.options.kinds.contains(&FaultKind::Overlap) && self.log.complaints.is_empty() {
             self.break_minority();
         }
@@ -222,6 +236,9 @@ impl<'a, 'b> Nemesis<'a, 'b> {
                         self.add_complaint(format!("{kind}: {error:#}"));
                     }
                 }
+            }
+            if let Some(crash) = self.permitted_loss() {
+                self.log.crashes.record(kind, &action, crash);
             }
             let now_ms = self.now_ms();
             if self.stuck && action == Action::AwaitReplication {
@@ -464,7 +481,7 @@ impl<'a, 'b> Nemesis<'a, 'b> {
     fn write_expiring_keys(&self, count: u32) {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let deadline_ms = milliseconds(since) + EXPIRE_AFTER_MS;
-        let seeds = self.listen_addrs.clone();
+        let seeds = self.workload.unsharded_ports().unwrap_or(&self.listen_addrs).to_vec();
         thread::spawn(move || filler::write_expiring_keys(seeds, count, deadline_ms));
     }
 
@@ -512,29 +529,19 @@ impl<'a, 'b> Nemesis<'a, 'b> {
         self.await_writes("all faults have ended");
     }
 
-    /// Kills one node for good, and restarts another one. The two that run must serve, also the final reads.
-    fn break_minority(&mut self) {
-        let count = self.options.nodes_count;
-        let dead = self.options.slow_node.unwrap_or(self.options.seed as usize % count + 1);
-        let (restarted, from) = (dead % count + 1, self.now_ms());
-        for action in [Action::Kill(dead), Action::Kill(restarted), Action::Start(restarted)] {
-            if let Err(error) = self.execute(&action) {
-                self.add_complaint(format!("{action:?}: {error:#}"));
-            }
-        }
-        let detail = format!("n{dead} stays dead, and n{restarted} is restarted");
-        self.await_writes(&detail);
-        let (kind, nodes) = (FaultKind::Overlap.name().to_owned(), vec![dead, restarted]);
-        let until = Some(self.now_ms());
-        self.log.faults.push(run_result::FaultRecord { kind, from, until, nodes, detail });
+    /// The loss that the mode permits if a majority has just been killed.
+    fn permitted_loss(&self) -> Option<Crash> {
+        let written_until = self.workload.last_writes()?.all_written_until();
+        let durable_until = self.options.mode?.durable_until(written_until, self.saves)?;
+        Some(Crash { durable_until, at: self.workload.begun().elapsed() })
     }
 
     /// Waits until every partition has accepted a write.
     fn await_writes(&mut self, situation: &str) {
         let Some(last_writes) = self.workload.last_writes() else { return };
-        let replicated_ns = self.workload.begun().elapsed().as_nanos();
+        let replicated = self.workload.begun().elapsed();
         let replicated_at = Instant::now();
-        while !last_writes.all_written_since(u64::try_from(replicated_ns).unwrap_or(u64::MAX)) {
+        while last_writes.all_written_until() <= replicated {
             self.restart_exited_nodes();
             if replicated_at.elapsed() > WRITE_TIMEOUT {
                 self.add_complaint(format!("{situation}, but not every partition accepts writes"));
@@ -564,7 +571,7 @@ impl<'a, 'b> Nemesis<'a, 'b> {
     /// Writes so much data that a node with limited address space has to allocate memory. The values expire
     /// automatically.
     fn write_ballast(&self) {
-        let seeds = self.listen_addrs.clone();
+        let seeds = self.workload.unsharded_ports().unwrap_or(&self.listen_addrs).to_vec();
         thread::spawn(move || {
             let mut client = Client::new(seeds);
             let value = vec![b'b'; BALLAST_BYTES];

@@ -11,6 +11,8 @@ use serde::Deserialize;
 use super::{Counters, LeaderClaim, NodeAddr, NodeReport, Target};
 use crate::availability::Voters;
 use crate::fault::FaultKind;
+use crate::keyspace::{Keyspace, UNSHARDED_PARTITION};
+use crate::persistence::Mode;
 
 /// Time after which replicas of an unreachable node are re-created. Shorter than the default, so that it
 /// happens during some of the kills and partitions.
@@ -72,8 +74,12 @@ pub struct Hoard {
     pub nodes_count: usize,
     /// The memory limit of each node in MiB; 0: none.
     pub memory_mib: u64,
-    /// True if nodes have data folders. Their mode is `always`: the others may lose acknowledged writes.
-    pub has_data: bool,
+    /// The mode of the data folders, if nodes have them.
+    pub mode: Option<Mode>,
+    /// True if the any-key ports have their own, unsharded database 0.
+    pub is_standalone: bool,
+    /// Number of threads of each node.
+    pub threads_count: u16,
 }
 
 /// The required fields of a node's status.
@@ -107,21 +113,32 @@ struct Partition {
     voters: Vec<String>,
 }
 
-impl Hoard {
-    /// Returns the status with only the partitions of the sharded database: the others are not probed.
-    fn status(addr: &NodeAddr) -> Result<Status, String> {
-        let response = http::get(addr.ports.http(), "/api/status").map_err(|e| e.to_string())?;
-        let mut status: Status = serde_json::from_str(&response.body).map_err(|e| e.to_string())?;
-        status.partitions.retain(|partition| partition.database.is_none());
-        Ok(status)
+impl Partition {
+    /// `None` for the databases from 1 on, which are not probed.
+    const fn keyspace(&self) -> Option<Keyspace> {
+        match self.database {
+            None => Some(Keyspace::Sharded),
+            Some(0) => Some(Keyspace::Unsharded),
+            Some(_) => None,
+        }
     }
 }
 
-/// Eight equal ranges of slots, which are observed in place of the partitions, because those split and merge. Each has
-/// the leader and the voters of its first slot, where its probes write.
-fn observed_ranges() -> impl Iterator<Item = (u16, SlotRange)> {
-    const SLOTS_COUNT: u16 = Slot::COUNT / 8;
-    (0..).map_while(|at| Some((at, SlotRange::new(at * SLOTS_COUNT, (at + 1) * SLOTS_COUNT)?)))
+impl Hoard {
+    fn status(addr: &NodeAddr) -> Result<Status, String> {
+        let response = http::get(addr.ports.http(), "/api/status").map_err(|e| e.to_string())?;
+        serde_json::from_str(&response.body).map_err(|e| e.to_string())
+    }
+
+    /// Eight equal ranges of slots, which are observed in place of the partitions, because those split and merge. Each has
+    /// the leader and the voters of its first slot, where its probes write. An unsharded database 0 follows them.
+    fn observed_ranges(&self) -> impl Iterator<Item = (u16, SlotRange)> {
+        const SLOTS_COUNT: u16 = Slot::COUNT / UNSHARDED_PARTITION;
+        let unsharded = SlotRange::new(0, Slot::COUNT).filter(|_| self.is_standalone);
+        (0..)
+            .map_while(|at| Some((at, SlotRange::new(at * SLOTS_COUNT, (at + 1) * SLOTS_COUNT)?)))
+            .chain(unsharded.map(|slots| (UNSHARDED_PARTITION, slots)))
+    }
 }
 
 impl Target for Hoard {
@@ -137,8 +154,10 @@ impl Target for Hoard {
             .args(["--name", &addr.name, "--replicas", &self.nodes_count.min(3).to_string()])
             .args(["--replace-after", REPLACE_AFTER, "--protected-mode", "no"])
             .args(["--maxmemory", &format!("{}mb", self.memory_mib), "--maxmemory-policy", POLICY]);
-        if self.has_data {
-            command.arg("--data-dir").arg(addr.data_dir()).arg("--fsync=always");
+        command.args(["--threads", &self.threads_count.to_string()]);
+        command.args(self.is_standalone.then_some("--standalone"));
+        if let Some(mode) = self.mode {
+            command.arg("--data-dir").arg(addr.data_dir()).args(["--fsync", mode.name()]);
         }
         command
     }
@@ -162,10 +181,11 @@ impl Target for Hoard {
         let led = status.partitions.iter().filter(|it| it.leader.as_ref() == Some(&status.name));
         let voters: Vec<_> = led
             .flat_map(|it| {
-                let is_inside = |&(_, range): &(u16, SlotRange)| {
-                    (it.slots.0..=it.slots.1).contains(&range.first().number())
+                let is_inside = |&(number, range): &(u16, SlotRange)| {
+                    it.keyspace() == Some(Keyspace::of_partition(number))
+                        && (it.slots.0..=it.slots.1).contains(&range.first().number())
                 };
-                observed_ranges().filter(is_inside).map(move |(number, _)| (number, it))
+                self.observed_ranges().filter(is_inside).map(move |(number, _)| (number, it))
             })
             .filter_map(|(partition, it)| {
                 let nodes = it.voters.iter().map(|name| node_number(name)).collect();
@@ -189,7 +209,7 @@ impl Target for Hoard {
     }
 
     fn partitions(&self, _bootstrap_nodes: &[NodeAddr]) -> Result<Vec<(u16, SlotRange)>, String> {
-        Ok(observed_ranges().collect())
+        Ok(self.observed_ranges().collect())
     }
 
     fn any_key(&self, addr: &NodeAddr) -> Option<SocketAddr> {
@@ -221,7 +241,7 @@ impl Target for Hoard {
             | FaultKind::Reshape
             | FaultKind::Expiry => None,
             FaultKind::KillAll | FaultKind::DiskFull | FaultKind::Overlap => {
-                (!self.has_data).then(|| "nodes have no data folders".to_owned())
+                self.mode.is_none().then(|| "nodes have no data folders".to_owned())
             }
             FaultKind::MemoryLimit => {
                 (self.memory_mib == 0).then(|| "nodes have no memory limit".to_owned())

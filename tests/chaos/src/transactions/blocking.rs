@@ -8,8 +8,9 @@ use std::task::{Context, Waker};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::{Command, TransactionClient, TransactionReport, TransactionWorkload, Transport};
+use super::{Command, TransactionClient, TransactionWorkload, Transport};
 use crate::client::{CONNECT_TIMEOUT, TIMEOUT};
+use crate::keyspace::Keyspace;
 use crate::resp::{Connection, Value, encode_command};
 
 /// Number of clients: more than databases, so that some always conflict.
@@ -21,15 +22,20 @@ const PAUSE_MS_MAX: u64 = 20;
 const ROUNDS_COUNT_MAX: u64 = 100_000;
 
 /// Runs clients on these any-key ports until `stop` is set, after about `duration`. The cluster must be healthy
-/// by then. Reads all lists, and checks the history, in which `begun` is time zero.
+/// by then. Reads all lists, and returns the workload, in whose history `begun` is time zero.
 pub(crate) fn run(
     seed: u64,
     addrs: &[SocketAddr],
+    keyspace: Keyspace,
     begun: Instant,
     duration: Duration,
     stop: &AtomicBool,
-) -> TransactionReport {
+) -> TransactionWorkload {
     let workload = TransactionWorkload::new(seed, [Duration::ZERO, begun.elapsed() + duration / 3]);
+    let workload = match keyspace {
+        Keyspace::Sharded => workload,
+        Keyspace::Unsharded => workload.with_unsharded_database_0(),
+    };
     let client = |number| {
         TransactionClient::new(&workload, number, TcpTransport { addrs, begun, connection: None })
     };
@@ -46,7 +52,7 @@ pub(crate) fn run(
         }
     });
     complete(client(CLIENTS_COUNT).read_all());
-    workload.finish()
+    workload
 }
 
 /// Runs a future of a client without a runtime.

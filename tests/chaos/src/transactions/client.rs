@@ -10,7 +10,7 @@ use scatterhoard_check::failure::Failure::{Liveness, WrongReply};
 use scatterhoard_check::serializable::{Completion, Step, Transaction};
 
 use super::request::{Form, Request, SCRIPT, aborted, command, keys_command, parse_error};
-use super::{Command, DATABASES_COUNT, TransactionWorkload, Transport, list_key};
+use super::{Command, DATABASES_COUNT, TransactionWorkload, Transport};
 use crate::resp::Value;
 
 /// Average number of rounds after which a client selects a database again, and a node.
@@ -93,7 +93,8 @@ impl<'a, T: Transport> TransactionClient<'a, T> {
     pub async fn read_all(&mut self) {
         for database in 0..DATABASES_COUNT {
             let numbers = 0..self.workload.active_lists(database).end;
-            let reads: Vec<_> = numbers.map(|it| Step::Read(list_key(database, it))).collect();
+            let reads: Vec<_> =
+                numbers.map(|it| Step::Read(self.workload.list_key(database, it))).collect();
             for reads in reads.chunks(FINAL_LISTS_COUNT) {
                 if !self.read_with_retries(database, reads).await {
                     let problem =
@@ -158,7 +159,7 @@ impl<'a, T: Transport> TransactionClient<'a, T> {
     /// Checks that `EXEC` fails if a key existed after `WATCH`, and was missing before `MULTI`. This depends on
     /// no clock, and also holds if the key is evicted. Returns `None` if it ended before `EXEC`.
     async fn watch_expiring_key(&mut self) -> Option<()> {
-        let mut key = list_key(self.database, self.workload.next_token());
+        let mut key = self.workload.list_key(self.database, self.workload.next_token());
         key.name += ":expiring";
         let ttl_ms = self.rng.random_range(TTL_MS);
         self.call(command(&["SET", &key.name, "v", "PX", &ttl_ms.to_string()])).await?;
@@ -191,13 +192,14 @@ impl<'a, T: Transport> TransactionClient<'a, T> {
         };
         let script = self.digest.as_deref().filter(|_| form == Form::EvalSha).unwrap_or(SCRIPT);
         // In the sharded database, a declared key selects the partition.
-        let declared_count = self.rng.random_range(usize::from(self.database == 0)..=steps.len());
+        let declared_count_min = usize::from(self.workload.is_sharded(self.database));
+        let declared_count = self.rng.random_range(declared_count_min..=steps.len());
         Request::script(form, script, steps, declared_count)
     }
 
     fn draw_step(&mut self) -> Step {
         let number = self.rng.random_range(self.workload.active_lists(self.database));
-        let key = list_key(self.database, number);
+        let key = self.workload.list_key(self.database, number);
         match self.rng.random() {
             true => Step::Read(key),
             false => Step::Append(key, self.workload.next_token()),
@@ -211,7 +213,8 @@ impl<'a, T: Transport> TransactionClient<'a, T> {
     /// Returns reads of distinct lists.
     fn draw_reads(&mut self) -> Vec<Step> {
         let numbers = self.workload.active_lists(self.database);
-        let mut reads: Vec<_> = numbers.map(|it| Step::Read(list_key(self.database, it))).collect();
+        let mut reads: Vec<_> =
+            numbers.map(|it| Step::Read(self.workload.list_key(self.database, it))).collect();
         reads.shuffle(&mut self.rng);
         reads.truncate(self.rng.random_range(1..reads.len()));
         reads
