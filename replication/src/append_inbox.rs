@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft_rt::MpscReceiver;
 use scatterhoard_cluster::{RarelyReady, Responder, Tasks};
 use scatterhoard_ring::PersistenceMode;
@@ -74,13 +74,8 @@ async fn handle_append(group: &RaftReplica, Append { request, reply, .. }: Appen
         });
     }
     let is_uncommitted = last > request.leader_commit;
-    let Ok(response) = group.raft().append_entries(request).await else { return };
-    if response.is_conflict() && before.is_none() {
-        // An append from the start of the log cannot conflict, so this case has no valid response.
-        return;
-    }
-    let result = response.into_stream_result(before, last.or(before));
-    if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
+    let Ok(result) = group.raft().append_entries(request).await else { return };
+    if !matches!(result, Err(AppendError::HigherVote(_))) {
         group.record_leader_contact();
     }
     if let Some(entry) = applied_by_leader.filter(|_| result.is_ok()) {

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
 };
 use scatterhoard_ring::{ClusterId, Epoch, Generation, GroupId, NodeId, PartitionId, ReplicaId};
 
@@ -144,28 +144,28 @@ pub(crate) fn check_snapshot(vote: &Vote, meta: &SnapshotMeta) -> Parsed<()> {
     Ok(())
 }
 
-pub(crate) fn encode_append_result(out: &mut BytesMut, result: &StreamAppendResult<Types>) {
+pub(crate) fn encode_append_result(out: &mut BytesMut, result: &AppendResult<Types>) {
     match result {
         Ok(matched) => {
             out.put_u8(0);
             encode_log_id_option(out, *matched);
         }
-        Err(StreamAppendError::Conflict(at)) => {
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
             out.put_u8(1);
-            encode_log_id(out, *at);
+            encode_log_id(out, *log_id);
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             out.put_u8(2);
             encode_vote(out, vote);
         }
     }
 }
 
-pub(crate) fn decode_append_result(input: &mut Bytes) -> Parsed<StreamAppendResult<Types>> {
+pub(crate) fn decode_append_result(input: &mut Bytes) -> Parsed<AppendResult<Types>> {
     Ok(match input.try_get_u8()? {
         0 => Ok(decode_log_id_option(input)?),
-        1 => Err(StreamAppendError::Conflict(decode_log_id(input)?)),
-        2 => Err(StreamAppendError::HigherVote(decode_vote(input)?)),
+        1 => Err(AppendError::Conflict { log_id: decode_log_id(input)?, hint: None }),
+        2 => Err(AppendError::HigherVote(decode_vote(input)?)),
         _ => return Err(Malformed("unknown result")),
     })
 }
@@ -173,12 +173,17 @@ pub(crate) fn decode_append_result(input: &mut Bytes) -> Parsed<StreamAppendResu
 pub(crate) fn encode_vote_request(out: &mut BytesMut, request: &VoteRequest<Types>) {
     encode_vote(out, &request.vote);
     encode_log_id_option(out, request.last_log_id);
-    out.put_u8(request.leadership_transfer.into());
+    out.put_u8(request.leadership_transfer_from.is_some().into());
 }
 
 pub(crate) fn decode_vote_request(input: &mut Bytes) -> Parsed<VoteRequest<Types>> {
     let mut request = VoteRequest::new(decode_vote(input)?, decode_log_id_option(input)?);
-    request.leadership_transfer = input.try_get_u8()? != 0;
+    if input.try_get_u8()? != 0 {
+        // The message does not name the leader that transfers. But its target starts the election only with all entries of
+        // that leader, and each leader begins with an entry. So the last entry names it, also in earlier releases.
+        request.leadership_transfer_from =
+            request.last_log_id.map(|last| Vote { leader_id: last.leader_id, committed: true });
+    }
     Ok(request)
 }
 

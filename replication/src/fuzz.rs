@@ -106,7 +106,7 @@ mod tests {
 
     use openraft::EntryPayload;
     use openraft::raft::{
-        AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest, VoteResponse,
     };
     use scatterhoard_fuzz::run_bounded;
     use scatterhoard_ring::{
@@ -197,10 +197,11 @@ mod tests {
             seed(1, |out| codec::encode_append(out, &append())),
             seed(2, |out| codec::encode_append_result(out, &Ok(Some(log_id(3, 9))))),
             seed(2, |out| {
-                codec::encode_append_result(out, &Err(StreamAppendError::Conflict(log_id(3, 9))));
+                let conflict = AppendError::Conflict { log_id: log_id(3, 9), hint: None };
+                codec::encode_append_result(out, &Err(conflict));
             }),
             seed(2, |out| {
-                codec::encode_append_result(out, &Err(StreamAppendError::HigherVote(vote())));
+                codec::encode_append_result(out, &Err(AppendError::HigherVote(vote())));
             }),
             seed(3, |out| codec::encode_vote_request(out, &request)),
             seed(4, |out| codec::encode_vote_response(out, &response)),

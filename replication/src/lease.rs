@@ -1,6 +1,16 @@
 //! Leader lease (read lease) in one atomic word: permits a leader to serve reads without contacting its
 //! followers. Prevents stale reads in a split brain: a leader that is cut off from the majority stops serving
 //! reads before another one can be elected.
+//!
+//! That depends on these properties of openraft. Check them in its source before each update:
+//!
+//! 1. A follower rejects candidates for `election_timeout_max` after each message of its leader, and a leader for as long after
+//!    a quorum has acknowledged one (`Engine::handle_vote_req`). Pre-votes have no exception, and votes have two:
+//!    - The target of a transfer by that same leader. The leader [revokes](AtomicLease::revoke) its lease first.
+//!    - That leader itself. It campaigns only after a failed transfer, or with a pre-vote.
+//! 2. `last_quorum_acked` is never later than the send time of a message that a quorum has accepted
+//!    (`InflightAppendQueue::drain_acked`).
+//! 3. A new leader appends an entry at once, so a candidate with an older log cannot replace it after it has served a read.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -518,7 +518,7 @@ async fn reply_when_installed(
 
 #[cfg(test)]
 mod tests {
-    use openraft::raft::VoteRequest;
+    use openraft::raft::{AppendEntriesRequest, VoteRequest};
     use scatterhoard_cluster::{Identity, PeerLimits, RpcError, SystemNet};
     use scatterhoard_ring::{ClusterId, Epoch, Generation, PartitionId};
 
@@ -622,6 +622,35 @@ mod tests {
         assert!(!gets_reply(&groups, group.spec(), RaftMessageKind::PreVote).await);
         assert!(gets_reply(&groups, group.spec(), RaftMessageKind::Membership).await);
         assert!(group.members().voters.contains(&group.spec().replica));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_transfer_by_its_own_leader_ends_the_lease_of_a_voter() {
+        let leader = |term, id| LeaderId { term, node_id: ReplicaId::new(id) };
+        // One term can have two leaders. The voter follows the later one, and has none of its entries yet.
+        let (earlier, own) = (leader(5, 8), leader(5, 9));
+        for (last_leader, is_transfer, is_granted) in
+            [(own, true, true), (own, false, false), (earlier, true, false)]
+        {
+            let (_groups, group) = sole_voter().await;
+            let heartbeat = AppendEntriesRequest {
+                vote: Vote { leader_id: own, committed: true },
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: None,
+            };
+            assert_eq!(group.raft().append_entries(heartbeat).await.unwrap(), Ok(None));
+
+            let mut body = BytesMut::new();
+            codec::encode_vote(&mut body, &Vote { leader_id: leader(6, 10), committed: false });
+            codec::encode_log_id_option(
+                &mut body,
+                Some(LogId { leader_id: last_leader, index: 9 }),
+            );
+            body.extend([u8::from(is_transfer)]);
+            let request = codec::decode_vote_request(&mut body.freeze()).unwrap();
+            assert_eq!(group.raft().vote(request).await.unwrap().vote_granted, is_granted);
+        }
     }
 
     #[tokio::test(start_paused = true)]

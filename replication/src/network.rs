@@ -16,8 +16,8 @@ use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
-    StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AnyError, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
@@ -240,24 +240,21 @@ impl RaftClient {
     ///
     /// A new leader serves nothing before it has found the end of a follower's log. openraft uses a binary search with
     /// entries in each probe: megabytes that the follower usually has, and that take seconds on a slow link.
-    async fn probe(&self, request: &AppendEntriesRequest<Types>) -> Rpc<StreamAppendResult<Types>> {
+    async fn probe(&self, request: &AppendEntriesRequest<Types>) -> Rpc<AppendResult<Types>> {
         let is_earlier = |entry: &LogEntry| entry.log_id.leader_id < request.vote.leader_id;
         let (earlier, own) = request.entries.split_at(request.entries.partition_point(is_earlier));
         if let Some(last) = earlier.last() {
             let (prev_log_id, entries) = (Some(last.log_id), own.to_vec());
             let result =
                 self.append(&AppendEntriesRequest { prev_log_id, entries, ..*request }).await?;
-            if !matches!(result, Err(StreamAppendError::Conflict(_))) {
+            if !matches!(result, Err(AppendError::Conflict { .. })) {
                 return Ok(result);
             }
         }
         self.append(request).await
     }
 
-    async fn append(
-        &self,
-        request: &AppendEntriesRequest<Types>,
-    ) -> Rpc<StreamAppendResult<Types>> {
+    async fn append(&self, request: &AppendEntriesRequest<Types>) -> Rpc<AppendResult<Types>> {
         let size = codec::append_size(request);
         let class =
             if size > CONTROL_BYTES_MAX { ConnectionClass::Bulk } else { ConnectionClass::Control };
@@ -295,13 +292,8 @@ impl RaftClient {
 /// Sends appends to one follower, one at a time: the next request is taken after the response to the previous
 /// one.
 ///
-/// There is only one append in flight, for three reasons:
-///
-/// 1. Entries that arrive meanwhile are sent together.
-/// 2. Appends keep their order, although large ones use another connection.
-/// 3. openraft applies a response to every request up to the same index, and dates the leader lease by the
-///    latest of them. With a second request in flight that only has a commit index, the lease would start at
-///    the send time of a message that the follower has not received.
+/// With only one append in flight, entries that arrive meanwhile are sent together. Appends also keep their order, although
+/// large ones use another connection.
 struct Session<'s, S> {
     sender: &'s RaftClient,
     input: S,
@@ -314,7 +306,7 @@ struct Session<'s, S> {
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Session<'_, S> {
-    async fn next(mut self) -> Option<(Rpc<StreamAppendResult<Types>>, Self)> {
+    async fn next(mut self) -> Option<(Rpc<AppendResult<Types>>, Self)> {
         if self.requests_count >= PROMPT_REQUESTS_COUNT {
             self.wait_for_entries().await;
         }
@@ -372,19 +364,15 @@ impl RaftNetworkV2<Types> for RaftClient {
         &mut self,
         request: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Rpc<AppendEntriesResponse<Types>> {
-        Ok(match self.append(&request).await? {
-            Ok(matched) => AppendEntriesResponse::PartialSuccess(matched),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+    ) -> Rpc<AppendResult<Types>> {
+        self.append(&request).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<StreamAppendResult<Types>>>>>
+    ) -> BoxFuture<'s, Rpc<BoxStream<'s, Rpc<AppendResult<Types>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {

@@ -25,7 +25,9 @@ impl RaftTypeConfig for Types {
     // Do not assume one leader per term number.
     type LeaderId = leader_id_adv::LeaderId<u64, ReplicaId>;
     type Vote = openraft::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Payload, ReplicaId, ReplicaNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<ReplicaId, ReplicaNode>;
+    type Payload = EntryPayload<Payload, Membership>;
     type Entry = Entry<Self::LeaderId, Self::Payload>;
     type AsyncRuntime = crate::runtime::Runtime;
     type Responder<T>
@@ -44,11 +46,11 @@ pub(crate) type Raft = openraft::Raft<Types, Applier>;
 pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, ReplicaId>;
 pub(crate) type LogId = openraft::LogId<LeaderId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
-pub(crate) type LogEntry = Entry<LeaderId, EntryPayload<Payload, ReplicaId, ReplicaNode>>;
+pub(crate) type LogEntry = Entry<LeaderId, EntryPayload<Payload, Membership>>;
 pub(crate) type Membership = openraft::Membership<ReplicaId, ReplicaNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, ReplicaId, ReplicaNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, ReplicaId, ReplicaNode>;
-pub(crate) type Snapshot = openraft::Snapshot<LeaderId, ReplicaId, ReplicaNode, SnapshotHandle>;
+pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotHandle>;
 
 /// The node of a replica, and the epoch of the placement that its membership implements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -123,6 +125,7 @@ pub(crate) fn config(timers: crate::RaftTimers) -> Arc<openraft::Config> {
         install_snapshot_timeout: 60_000,
         // Sent by `replica/heartbeats.rs`, for all groups at the same time.
         enable_heartbeat: false,
+        enable_tick: false,
         enable_pre_vote: Some(true),
         // A leader that lost its quorum but still reaches some followers would renew their lease
         // for ever (openraft #2080).

@@ -342,7 +342,7 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
     let mut view = GroupView {
         local_replica: group.spec().replica,
         voters: membership.voter_ids().collect(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         joint: membership.get_joint_config().get(1..).and_then(|later| later.last().cloned()),
         committed: effective.log_id() == metrics.committed_membership_config.log_id(),
         epoch: epoch_of(membership),
@@ -350,7 +350,10 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
         last_index: metrics.last_log_index.unwrap_or(0),
         unfit: BTreeSet::new(),
         draining: draining.map(|(&id, _)| id).collect(),
-        late: membership.learner_ids().filter(|&id| group.durability.has_failed(id)).collect(),
+        late: membership
+            .non_write_voter_ids()
+            .filter(|&id| group.durability.has_failed(id))
+            .collect(),
         successor_voters_min: if has_recovered { map.voters_after_recovery_count() } else { 0 },
     };
     view.matched.retain(|id, _| view.voters.contains(id) || group.durability.may_vote(*id));

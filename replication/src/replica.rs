@@ -43,6 +43,7 @@ mod leadership;
 mod majority_sync;
 mod reshape;
 mod retirement;
+mod role;
 mod sole;
 #[cfg(test)]
 mod tests;
@@ -172,6 +173,7 @@ pub enum ReadError {
 pub struct RaftReplica {
     spec: ReplicaSpec,
     raft: Raft,
+    pub(crate) role: role::RoleWatch,
     pub(crate) executor: Executor,
     state_machine: Arc<dyn StateMachine>,
     log: Log,
@@ -247,6 +249,7 @@ impl RaftReplica {
             .expect("opening an in-memory log cannot fail");
         Arc::new(Self {
             spec,
+            role: role::watch(&raft, &executor),
             raft,
             executor,
             state_machine,
@@ -513,7 +516,7 @@ impl RaftReplica {
         let committed = metrics.committed_membership_config.membership();
         CommittedMembers {
             voters: committed.voter_ids().collect(),
-            learners: committed.learner_ids().collect(),
+            learners: committed.non_write_voter_ids().collect(),
             nodes: committed.nodes().map(|(&id, replica_node)| (id, replica_node.node)).collect(),
             epoch: epoch_of(committed),
         }

@@ -15,7 +15,7 @@ use scatterhoard_ring::ReplicaId;
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
 use crate::pressure::MemoryPressure;
 use crate::raft::{
-    ApplyResult, LogId, Payload, ReplicaNode, Snapshot, SnapshotMeta, StoredMembership, Types,
+    ApplyResult, LogId, Membership, Payload, Snapshot, SnapshotMeta, StoredMembership, Types,
 };
 
 /// Other tasks run after this many bytes of entries. After a long entry, a follower may have many more to apply.
@@ -317,15 +317,13 @@ fn trace_entry(at: LogId) -> failpoints::Entry {
     failpoints::Entry { term: at.leader_id.term, leader: at.leader_id.node_id, index: at.index }
 }
 
-fn trace_payload(
-    payload: &EntryPayload<Payload, ReplicaId, ReplicaNode>,
-) -> failpoints::Payload<'_> {
+fn trace_payload(payload: &EntryPayload<Payload, Membership>) -> failpoints::Payload<'_> {
     match payload {
         EntryPayload::Blank => failpoints::Payload::Blank,
         EntryPayload::Normal(payload) => failpoints::Payload::Normal(&payload.0),
         EntryPayload::Membership(membership) => failpoints::Payload::Membership {
             voters: membership.voter_ids().collect(),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
         },
     }
 }

@@ -1,7 +1,7 @@
-//! Disables the histograms that openraft records, but shows only with its feature `runtime-stats`.
+//! Deprecated: a replacement of the crate `base2histogram`, with only the names that openraft needs to compile.
 //!
-//! The original crate fills 24 MiB of tables at its first use. This replacement has only the names that openraft
-//! needs to compile. It can be removed when openraft makes the dependency optional.
+//! It has no effect, because openraft records histograms only with its feature `runtime-stats`. Programs that embed a node
+//! may have it in their `[patch.crates-io]`, so `scripts/released-programs` checks that this compiles.
 
 use std::marker::PhantomData;
 
@@ -27,6 +27,10 @@ impl<T> Histogram<T> {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct PercentileStats {
     pub samples: u64,
+    pub p0_1: u64,
+    pub p1: u64,
+    pub p5: u64,
+    pub p10: u64,
     pub p50: u64,
     pub p90: u64,
     pub p99: u64,

@@ -1,15 +1,14 @@
 //! Election timer: a follower starts an election as soon as the lease of its leader has expired.
 //!
 //! openraft's own timer waits for another election timeout after that, although the old leader already rejects
-//! writes. It wakes up 50 times per second, so it runs only without a leader, to repeat elections without a
-//! winner. Safety does not depend on either timer: a voter rejects candidates until its own lease has expired.
+//! writes. So it only repeats elections without a winner, and ends a failed transfer.
+//! Safety does not depend on either timer: a voter rejects candidates until its own lease has expired.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::time::Instant;
@@ -35,8 +34,7 @@ impl RaftReplica {
 
     /// Starts and defers elections by this replica. Runs until the replica stops.
     pub(crate) async fn control_elections(self: Arc<Self>) {
-        let (mut changes, mut slow_nodes) =
-            (self.raft().server_metrics(), self.health.slow_nodes.clone());
+        let (mut changes, mut slow_nodes) = (self.role.clone(), self.health.slow_nodes.clone());
         let lease = Duration::from_millis(self.spec().timers.election_ms_max.into());
         let retry_interval = self.spec().timers.heartbeat();
         let (mut was_leader, mut last_leader) = (false, None);
@@ -45,7 +43,7 @@ impl RaftReplica {
         let mut retry_at = Instant::now();
         loop {
             let (silence, now, contact) = {
-                let metrics = changes.borrow_watched();
+                let metrics = changes.borrow();
                 let is_leader = metrics.state == ServerState::Leader;
                 if is_leader || was_leader {
                     self.record_leader_contact();
@@ -64,9 +62,10 @@ impl RaftReplica {
                 (silence, now, contact)
             };
             let (may_elect, wake_at) = schedule(silence, contact, retry_at);
-            self.raft().runtime_config().elect(may_elect);
-            let has_leader = was_leader || silence.rank.is_some() && silence.duration < lease;
-            self.raft().runtime_config().tick(!has_leader);
+            // Each call of `elect` wakes the core.
+            if self.raft().runtime_config().is_elect_enabled() != may_elect {
+                self.raft().runtime_config().elect(may_elect);
+            }
             if wake_at.is_some_and(|at| at <= now) {
                 // With a pre-vote, so that a leader that others still follow is not disturbed.
                 if self.raft().trigger().elect(true).await.is_err() {
@@ -90,7 +89,6 @@ impl RaftReplica {
             }
         }
         self.raft().runtime_config().elect(true);
-        self.raft().runtime_config().tick(true);
     }
 }
 

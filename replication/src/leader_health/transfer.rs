@@ -75,9 +75,9 @@ impl RaftReplica {
     /// Transfers the leadership to `target`, or to the voter with the longest log if `target` is none or
     /// another voter is fitter. Lease reads stop at once, for the rest of the term.
     ///
-    /// openraft never ends a transfer: this leader rejects writes and sends no heartbeats until another one
-    /// is elected. So if the target does not take over in time, another fit voter gets the leadership. A leader that
-    /// is becoming the only voter does not transfer.
+    /// This leader rejects writes and sends no heartbeats meanwhile. If the target does not take over in time, another fit
+    /// voter gets the leadership. If that fails too, openraft starts an election. A leader that is becoming the only voter
+    /// does not transfer.
     #[must_use]
     pub fn transfer_leadership(&self, target: Option<ReplicaId>) -> BoxFuture<'_, ()> {
         Box::pin(self.transfer(target))
@@ -114,7 +114,7 @@ impl RaftReplica {
         if metrics.state != ServerState::Leader {
             return None;
         }
-        // The last step of such a change may be queued before the transfer. Then no voter is left who could end it.
+        // The last step of such a change may be queued before the transfer. Then writes would wait for its timeout.
         let next_voters = metrics.membership_config.membership().get_joint_config().last()?;
         if next_voters.iter().all(|&id| id == self.spec().replica) {
             return None;

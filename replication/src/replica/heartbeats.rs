@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use openraft::ServerState;
-use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 
 use super::RaftReplica;
@@ -12,12 +11,12 @@ use crate::raft::Types;
 impl RaftReplica {
     /// Sends heartbeats while this replica leads others. Runs until the replica stops.
     pub(crate) async fn send_heartbeats(self: Arc<Self>) {
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.role.clone();
         let has_followers = |metrics: &RaftServerMetrics<Types>| {
             metrics.state == ServerState::Leader && metrics.membership_config.nodes().count() > 1
         };
         let heartbeats = async {
-            while changes.wait_until(has_followers).await.is_ok() {
+            while changes.wait_for(has_followers).await.is_ok() {
                 self.ticker.tick(self.spec.timers.heartbeat()).await;
                 if self.raft.trigger().heartbeat().await.is_err() {
                     return;

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use openraft::alias::SerdeInstantOf;
 use openraft::async_runtime::WatchReceiver;
-use openraft::metrics::RaftServerMetrics;
 use openraft::{Instant as _, ServerState};
 use tokio::time::Instant;
 use tracing::info;
@@ -21,9 +20,6 @@ use crate::raft::{self, LogId};
 
 /// Interval between checks of a leader whose last heartbeat is not acknowledged yet.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(40);
-
-/// Interval between checks whether openraft has published all metrics of a change.
-const METRICS_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Interval between checks whether a new leader has applied its own first entry, or a suspension has ended.
 const READY_CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -58,13 +54,12 @@ impl RaftReplica {
 
     /// Updates the lease and the leader state from openraft's metrics. Runs until the replica stops.
     pub(crate) async fn track_leadership(self: Arc<Self>) {
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.role.clone();
         let mut monitor = LeaseMonitor::default();
         loop {
             failpoints::failpoint(Failpoint::BeforeLeaseRenewal).await;
             let next_update = self.update_leadership(Instant::now());
             self.observe_symptoms(&mut monitor);
-            let lags = self.are_metrics_behind(&changes.borrow_watched());
             tokio::select! {
                 biased;
                 () = self.stop_token.cancelled() => break,
@@ -74,7 +69,6 @@ impl RaftReplica {
                 },
                 () = next_update => {}
                 () = self.suspended.notified() => {}
-                () = tokio::time::sleep(METRICS_CHECK_INTERVAL), if lags => {}
             }
         }
         self.lease.revoke();
@@ -82,17 +76,6 @@ impl RaftReplica {
         self.state_machine.on_leadership_lost();
         self.leadership.send_replace(LeaderState::default());
         self.stop_token.cancel();
-    }
-
-    /// Returns true if the server metrics show a change that the full metrics do not show yet. openraft
-    /// publishes the full metrics last, so with several threads the change can be visible before them.
-    fn are_metrics_behind(&self, latest: &RaftServerMetrics<raft::Types>) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        latest.vote != metrics.vote
-            || latest.state != metrics.state
-            || latest.current_leader != metrics.current_leader
-            || latest.membership_config != metrics.membership_config
     }
 
     /// Records the failure of the Raft core, which stopped without a request.

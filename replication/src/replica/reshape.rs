@@ -57,7 +57,7 @@ impl RaftReplica {
                 && epoch_of(membership) == placement.epoch
                 && membership.get_joint_config().len() == 1
                 && membership.voter_ids().eq(placement.ids())
-                && membership.learner_ids().next().is_none()
+                && membership.non_write_voter_ids().next().is_none()
                 && placement.ids().all(|id| id == self.spec.replica || has_log(id))
         };
         Box::pin(async move {
