@@ -18,16 +18,16 @@ const CHECKS_COUNT_MAX: usize = 20_000;
 /// A check that is too hard takes seconds, and counts as this many.
 const TOO_HARD_COST: usize = CHECKS_COUNT_MAX / 4;
 
-/// Returns the history in which undone operations are refused, or in doubt if they overlap the point. An object for
-/// which no points are found is unchanged, and so fails the check.
+/// Returns the history in which undone operations are refused, or in doubt if they overlap the point. If no points fit
+/// an object, it gets those with the latest violation, so that the explanation does not blame a permitted loss.
 pub(super) fn surviving(history: &[Operation], rules: &Rules, crashes: &[Crash]) -> Vec<Operation> {
     let mut surviving = history.to_vec();
     for positions in objects(history) {
         let object: Vec<_> = positions.iter().map(|&at| history[at].clone()).collect();
         let crashes = relevant_crashes(&object, crashes);
-        let mut search = Search { rules, checks_count: 0 };
+        let mut search = Search { rules, checks_count: 0, closest: None };
         if !crashes.is_empty()
-            && let Some(found) = search.explain(object, &crashes)
+            && let Some(found) = search.explain(object, &crashes).or(search.closest.map(|it| it.1))
         {
             positions.into_iter().zip(found).for_each(|(at, it)| surviving[at] = it);
         }
@@ -70,6 +70,8 @@ fn points(object: &[Operation], crash: Crash) -> BTreeSet<u64> {
 struct Search<'a> {
     rules: &'a Rules,
     checks_count: usize,
+    /// The time of the latest violation so far, and its history.
+    closest: Option<(u64, Vec<Operation>)>,
 }
 
 impl Search<'_> {
@@ -79,21 +81,30 @@ impl Search<'_> {
             return None;
         }
         let Some((&crash, later)) = crashes.split_first() else {
-            return self.is_linearizable(&object).then_some(object);
+            return self.is_linearizable(&object, u64::MAX).then_some(object);
         };
         let crashed = nanoseconds(crash.at);
-        if !self.is_linearizable(&until(&object, crashed)) {
+        if !self.is_linearizable(&object, crashed) {
             return None;
         }
         let mut points = points(&object, crash).into_iter().chain([u64::MAX]).rev();
         points.find_map(|point| self.explain(undo(&object, point, crashed), later))
     }
 
-    fn is_linearizable(&mut self, object: &[Operation]) -> bool {
-        let verdict = linear::check_with_rules(self.rules, object);
-        self.checks_count +=
-            if matches!(verdict, Verdict::TooHard { .. }) { TOO_HARD_COST } else { 1 };
-        verdict.is_linearizable()
+    fn is_linearizable(&mut self, object: &[Operation], now: u64) -> bool {
+        let known = until(object, now);
+        self.checks_count += 1;
+        match linear::check_with_rules(self.rules, &known) {
+            Verdict::Linearizable { .. } => return true,
+            Verdict::TooHard { .. } => self.checks_count += TOO_HARD_COST,
+            Verdict::Violation(violation) => {
+                let at = known[violation.culprit].invoked;
+                if self.closest.as_ref().is_none_or(|&(latest, _)| latest < at) {
+                    self.closest = Some((at, object.to_vec()));
+                }
+            }
+        }
+        false
     }
 }
 
