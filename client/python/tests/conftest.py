@@ -8,6 +8,7 @@ import pytest
 from servers import PATIENCE, PORT, Cluster, Node, Relay, start_thread, until
 
 import scatterhoard
+from scatterhoard._link import Link
 
 # No test that needs an answer or a lease must lose it because the machine is busy.
 PATIENT = {"timeout": PATIENCE, "lease": 2 * PATIENCE}
@@ -45,6 +46,14 @@ def node(tmp_path_factory):
 def _cluster(tmp_path_factory):
     with contextlib.closing(Cluster(tmp_path_factory.mktemp("cluster"))) as cluster:
         yield cluster
+
+
+@pytest.fixture(autouse=True)
+def _as_in_separate_processes(request, monkeypatch):
+    """Each cache has its own connection, to the first address that works."""
+    if not request.node.get_closest_marker("shared"):
+        monkeypatch.setattr(Link, "shared", lambda route, runtime: Link(route, runtime.sibling()))
+        monkeypatch.setattr("scatterhoard._channel.spread", list)
 
 
 @pytest.fixture

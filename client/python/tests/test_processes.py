@@ -15,6 +15,8 @@ from servers import PATIENCE, start_thread, until
 
 from scatterhoard import Cache
 
+pytestmark = pytest.mark.shared
+
 FORK = multiprocessing.get_context("fork")
 
 

@@ -2,7 +2,6 @@
 
 import copy
 import functools
-import os
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -12,8 +11,9 @@ from ._codec import Codec
 from ._functions import FunctionKeys, FunctionNames, return_type
 from ._keys import Key, encode_key
 from ._loading import Core
+from ._near import NearCache
 from ._outage import PendingInvalidations
-from ._runtime import Runtime
+from ._runtime import Runtime, process_identity
 from ._settings import Lifetime, Options, Settings, Tags, Ttl
 from ._stats import Stats
 
@@ -22,18 +22,6 @@ V = TypeVar("V")
 
 # Tags, or a function that computes them from the arguments of a call.
 FunctionTags: TypeAlias = Tags | Callable[..., Tags]
-
-# Distinguishes a process from an ancestor that has ended, and whose id it has got.
-_forks_count = 0
-
-
-def _count_fork() -> None:
-    global _forks_count
-    _forks_count += 1
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_count_fork)
 
 
 class Process:
@@ -44,8 +32,8 @@ class Process:
         self.pending = PendingInvalidations(settings.pending_max, settings.databases)
         self.codec_warning = threading.Lock()
         """Locked once a value of another codec was logged."""
-        self.cores: dict[object, Core] = {}
-        """By event loop; `Cache` has one, under None."""
+        self.cores: dict[Any, Core] = {}
+        """By the scope of their runtime."""
 
 
 class BaseCache(Generic[V]):
@@ -55,8 +43,7 @@ class BaseCache(Generic[V]):
         self._type = Any if value_type is None else value_type
         self._codec = Codec(self._settings.codec, self._type)
         self._functions = FunctionNames()
-        # By process id, which needs no lock that a fork could leave locked, and no hook that a server written in C
-        # could skip. A child keeps the state of its parent untouched: closing it could disturb the parent's sockets.
+        # A child keeps the state of its parent untouched: closing it could disturb the parent's sockets.
         self._processes: dict[tuple[int, int], Process] = {}
 
     def __repr__(self) -> str:
@@ -74,11 +61,15 @@ class BaseCache(Generic[V]):
         )
 
     def _process(self) -> Process:
-        identity = os.getpid(), _forks_count
+        identity = process_identity()
         return self._processes.get(identity) or self._processes.setdefault(identity, Process(self._settings))
 
-    def _new_core(self, process: Process, runtime: Runtime) -> Core:
-        return Core(self._settings, runtime, process.stats, process.pending, process.codec_warning)
+    def _new_near(self, process: Process) -> NearCache:
+        return NearCache(self._settings.near_bytes, self._settings.max_staleness, process.stats)
+
+    def _add_core(self, process: Process, runtime: Runtime, near: NearCache) -> Core:
+        core = Core(self._settings, runtime, near, process.stats, process.pending, process.codec_warning)
+        return process.cores.setdefault(runtime.scope, core)
 
     def _names(self, keys: Iterable[K]) -> dict[bytes, K]:
         if isinstance(keys, str | bytes):

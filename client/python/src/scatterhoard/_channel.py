@@ -1,57 +1,84 @@
-"""One connection that all callers of a cache share, to the first address that works.
+"""One connection for many callers and caches, to a random address that works.
 
 Callers take turns. The one whose turn it is sends all waiting requests as a pipeline, and reads their replies. So a
-single caller needs no other thread, and replies and pushes are processed in their order, as the near cache requires.
+single caller needs no other thread, and replies and pushes are processed in their order, as near caches require.
 
 A deadline applies only while the node is overdue. Otherwise a burst of calls in a busy process would look like an
 outage, and go to the source. A caller that times out leaves its request in flight: closing the connection would lose
-load leases and the near cache.
+load leases and the near caches.
+
+The interruption of a caller fails no other. Tasks and greenlets are interrupted while they wait, and the next caller
+continues there. A signal can interrupt the main thread anywhere, and then the connection is given up. So that thread
+never handles the requests of others.
 """
 
+import itertools
+import random
 import threading
+import weakref
 from collections import deque
 from collections.abc import Callable, Sequence
-from itertools import chain
-from time import monotonic
 
+from ._address import Address
+from ._clock import monotonic
+from ._handshake import PROBE, log_in, prepare
 from ._near import NearCache
-from ._runtime import Command, Connection, Reply, Runtime, Signal
-from ._settings import Address, Settings
-from .errors import Error, InDoubt, NotDone, PermissionDenied, Unavailable, WrongServer
-
-PROBE = (b"HOARD.PROBE",)
+from ._resp import Command, NotLoggedIn, Push, Reply
+from ._runtime import Connection, Runtime, Signal, process_identity
+from ._settings import Route
+from .errors import Error, InDoubt, NotDone, Unavailable
 
 # A node that owes a reply for this many timeouts is given up. A node waits one second for a leader.
 SILENCE_TIMEOUTS = 3
 
 
+class Unreachable(NotDone):
+    """The last attempt to connect has failed for each address."""
+
+
 class Request:
-    __slots__ = ("commands", "is_abandoned", "is_done", "on_late", "on_reply", "replies", "signal")
+    __slots__ = (
+        "commands",
+        "gets_signals",
+        "is_abandoned",
+        "is_done",
+        "near",
+        "on_late",
+        "on_reply",
+        "replies",
+        "signal",
+    )
 
     def __init__(
         self,
         commands: Sequence[Command],
         on_reply: Callable[[Command, Reply, float], None] | None = None,
         on_late: Callable[[Sequence[Command], list[Reply]], None] | None = None,
+        near: NearCache | None = None,
     ) -> None:
         self.commands = commands
         self.on_reply = on_reply
         """Called before any later push is processed, with the time at which the command was sent."""
         self.on_late = on_late
         """Receives the replies if the caller has stopped waiting."""
+        self.near = near
+        """A probe precedes the commands if this cache needs one."""
         self.replies: list[Reply] = []
         self.signal: Signal | None = None
+        self.gets_signals = False
         self.is_done = False
         self.is_abandoned = False
 
 
 class Channel:
-    def __init__(self, settings: Settings, runtime: Runtime, near: NearCache) -> None:
-        self.silence_max = SILENCE_TIMEOUTS * settings.timeout
+    def __init__(self, route: Route, runtime: Runtime) -> None:
+        self.silence_max = SILENCE_TIMEOUTS * route.timeout
         self.heard_at = 0.0
-        self._settings = settings
+        self.process = process_identity()
+        self.users: set[weakref.ref[NearCache]] = set()
+        """The near cache of each open cache, also if its size is 0."""
+        self._route = route
         self._runtime = runtime
-        self._near = near
         # Guards the next three, and the flags of requests.
         self._lock = threading.Lock()
         self._unsent: dict[Request, None] = {}
@@ -59,33 +86,48 @@ class Channel:
         self._turn: Request | None = None
         # The rest belongs to the caller whose turn it is.
         self._connection: Connection | None = None
-        self._address_index = 0
+        self._addresses = itertools.cycle(spread(route.addresses))
+        self._address = route.addresses[0]
         self._sent_at = 0.0
+        self._is_waiting = False
         # True while the node owes a reply for more than one timeout.
         self._is_overdue = False
         self._rejected_since: float | None = None
+        # Attempts to connect since the last success.
+        self._failures_count = 0
+        self._interruptions_count = 0
         self.connections_count = 0
+
+    def nears(self) -> list[NearCache]:
+        return [near for user in self.users.copy() if (near := user()) is not None]
 
     async def exchange(self, request: Request, deadline: float) -> list[Reply]:
         """Returns a reply or an `Error` for each command, after one attempt. A request without commands only waits
         for those in flight."""
+        if self.process != process_identity():
+            return [NotDone("the call began before a fork")] * len(request.commands)
+        request.gets_signals = self._runtime.gets_signals()
         try:
             with self._lock:
                 self._unsent[request] = None
             if await self._wait_for_turn(request, deadline):
                 await self._take_turn(request, deadline)
-        finally:
             error = self._leave(request)
+        # Not `finally`, because `_leave` may be interrupted too.
+        except BaseException:
+            self._leave(request)
+            raise
         return request.replies if error is None else [error] * len(request.commands)
 
     async def close(self) -> None:
         """Waits for the requests before it. The next request connects again."""
-        await self.exchange(Request(()), monotonic() + self.silence_max)
-        with self._lock:
-            if self._turn is not None:
-                return
-            request = self._turn = Request(())
+        await self._drain()
+        request = Request(())
         try:
+            with self._lock:
+                if self._turn is not None or self.users:
+                    return
+                self._turn = request
             self._disconnect(InDoubt("the cache was closed"))
         finally:
             self._leave(request)
@@ -96,31 +138,44 @@ class Channel:
             with self._lock:
                 if request.is_done:
                     return False
-                if self._turn is None:
+                if self._turn is None and (not request.gets_signals or self._next_caller() is request):
                     self._turn = request
                     return True
                 signal = request.signal = self._runtime.signal()
-            if not await signal.wait(max(deadline - monotonic(), self._settings.timeout / 4)) and (
+            if not await signal.wait(max(deadline - monotonic(), self._route.timeout / 4)) and (
                 self._is_overdue or monotonic() > deadline + self.silence_max
             ):
                 return False
 
+    def _next_caller(self) -> Request | None:
+        last_choice = None
+        for request in itertools.chain(self._in_flight, self._unsent):
+            if not request.is_abandoned:
+                if not request.gets_signals:
+                    return request
+                last_choice = request
+        return last_choice
+
     async def _take_turn(self, request: Request, deadline: float) -> None:
+        self._is_waiting = False
         try:
-            if self._in_flight:
-                await self._receive(deadline)
-            if request.commands and not request.is_done and not self._in_flight:
-                await self._send()
-                await self._receive(deadline)
-        except Error as error:
-            self._fail_over(error)
+            try:
+                if self._in_flight:
+                    await self._receive(deadline)
+                is_next = request.commands and not request.is_done and not self._in_flight
+                if is_next and (connection := self._connection or await self._connect(deadline)):
+                    self._send(connection, request)
+                    await self._receive(deadline)
+            except Error as error:
+                self._disconnect(error)
         except BaseException:
-            # For example KeyboardInterrupt. A reply or a push may be lost.
-            self._disconnect(InDoubt("another caller was interrupted while it used the connection"))
+            if not self._is_waiting:
+                # A reply or a push may be lost.
+                self._disconnect(InDoubt("another caller was interrupted while it used the connection"))
             raise
 
     def _leave(self, request: Request) -> Error | None:
-        """Passes the turn on. Returns the error for a request that is not done."""
+        """Passes the turn on. Returns the error for a request that is not done. It may be repeated."""
         error: Error | None = None
         must_drain = False
         with self._lock:
@@ -133,7 +188,7 @@ class Channel:
             if self._turn is request:
                 self._turn = None
             if self._turn is None and (self._in_flight or self._unsent):
-                waiting = next((it for it in chain(self._in_flight, self._unsent) if not it.is_abandoned), None)
+                waiting = self._next_caller()
                 if waiting is None:
                     must_drain = bool(request.commands)
                 elif waiting.signal:
@@ -142,77 +197,83 @@ class Channel:
             self._runtime.spawn(self._drain())
         return error
 
-    async def _drain(self) -> None:
+    async def _drain(self, *commands: Command) -> None:
         """Reads the replies that no caller waits for."""
-        await self.exchange(Request(()), monotonic() + 2 * self.silence_max)
+        await self.exchange(Request(commands), monotonic() + 2 * self.silence_max)
 
-    async def _send(self) -> None:
-        if self._connection is None:
-            try:
-                await self._connect()
-            except Error as error:
-                # Only a program that has never reached the cluster is misconfigured. Others must survive an outage.
-                is_fatal = not self.connections_count and not isinstance(error, Unavailable)
-                self._fail_over(error)
-                with self._lock:
-                    requests, self._unsent = self._unsent, {}
-                for request in requests:
-                    self._fail(request, error if is_fatal else NotDone(str(error)))
-                return
-        assert self._connection
+    def _send(self, connection: Connection, own: Request) -> None:
+        now = self._sent_at = self.heard_at = monotonic()
+        commands: list[Command] = []
+        needs_probe = False
         with self._lock:
-            self._in_flight.extend(self._unsent)
-            self._unsent.clear()
-            commands = [command for request in self._in_flight for command in request.commands]
-        self._sent_at = self.heard_at = monotonic()
-        await self._connection.send(commands, self.silence_max)
+            for request in [own] if own.gets_signals else [it for it in self._unsent if it.commands]:
+                self._in_flight.append(request)
+                del self._unsent[request]
+                commands += request.commands
+                needs_probe = needs_probe or (request.near is not None and request.near.lacks_proof(now))
+            if needs_probe:
+                probe = Request([PROBE])
+                probe.is_abandoned = True
+                self._in_flight.appendleft(probe)
+                commands.insert(0, PROBE)
+        connection.send(commands)
 
     async def _receive(self, deadline: float) -> None:
-        """Reads replies until no request is in flight, or until the deadline."""
-        while self._in_flight:
-            request = self._in_flight[0]
-            for command in request.commands[len(request.replies) :]:
-                try:
-                    reply = await self._read(deadline)
-                except TimeoutError:
-                    return
-                if request.on_reply:
-                    request.on_reply(command, reply, self._sent_at)
-                request.replies.append(reply)
-                if isinstance(reply, Unavailable):
-                    self._rejected_since = self._rejected_since or self._sent_at
-                elif self._rejected_since and reply not in ([], b"PONG"):
-                    self._rejected_since = None
-            self._complete(request)
-        is_cut_off = self._rejected_since and self.heard_at - self._rejected_since > self._settings.timeout / 2
-        if is_cut_off and len(self._settings.addresses) > 1:
-            raise NotDone(f"{self._address.label} reaches no leader")
-
-    async def _read(self, deadline: float) -> Reply:
-        """Raises `TimeoutError` after the deadline if the node is overdue."""
+        """Reads replies until no request is in flight, or until the deadline if the node is overdue."""
         assert self._connection
-        timeout = self._settings.timeout
-        while True:
+        while self._in_flight:
+            timeout = self._route.timeout
             if self._is_overdue:
                 # If this process was paused, the reply may be there already.
                 timeout = max(min(deadline, self.heard_at + self.silence_max) - monotonic(), 0.001)
-            try:
-                reply = await self._connection.read(timeout)
-            except TimeoutError:
-                if self._is_overdue and monotonic() >= self.heard_at + self.silence_max:
-                    raise InDoubt(f"{self._address.label} does not respond") from None
-                self._is_overdue = True
-                if monotonic() >= deadline:
-                    raise
-            else:
+            self._is_waiting = True
+            is_ready = await self._connection.wait(timeout)
+            self._is_waiting = False
+            if is_ready:
                 self.heard_at, self._is_overdue = monotonic(), False
-                return reply
+                for reply in self._connection.receive():
+                    self._dispatch(reply)
+                continue
+            if self._is_overdue and monotonic() >= self.heard_at + self.silence_max:
+                raise InDoubt(f"{self._address.label} does not respond")
+            self._is_overdue = True
+            if monotonic() >= deadline:
+                return
+        is_cut_off = self._rejected_since and self.heard_at - self._rejected_since > self._route.timeout / 2
+        if is_cut_off and len(self._route.addresses) > 1:
+            raise NotDone(f"{self._address.label} reaches no leader")
+
+    def _dispatch(self, reply: Reply) -> None:
+        if isinstance(reply, Push):
+            for near in self.nears() if reply[0] == b"invalidate" else ():
+                near.clear() if reply[1] is None else near.remove(reply[1])
+            return
+        if not self._in_flight or isinstance(reply, NotLoggedIn):
+            raise InDoubt(f"{self._address.label} has ended the session")
+        request = self._in_flight[0]
+        command = request.commands[len(request.replies)]
+        if request.on_reply:
+            request.on_reply(command, reply, self._sent_at)
+        elif command is PROBE:
+            self._prove(reply)
+        if isinstance(reply, Unavailable):
+            self._rejected_since = self._rejected_since or self._sent_at
+        elif self._rejected_since and reply not in ([], b"PONG"):
+            self._rejected_since = None
+        request.replies.append(reply)
+        if len(request.replies) == len(request.commands):
+            self._complete(request)
+
+    def _prove(self, reply: Reply) -> None:
+        for near in self.nears():
+            near.prove([] if isinstance(reply, Error) else reply, self._sent_at)
 
     def _complete(self, request: Request) -> None:
         with self._lock:
+            request.is_done = True
+            self._unsent.pop(request, None)
             if self._in_flight and self._in_flight[0] is request:
                 self._in_flight.popleft()
-            request.is_done = True
         if request.is_abandoned and request.on_late:
             request.on_late(request.commands, request.replies)
         elif request.signal:
@@ -222,61 +283,53 @@ class Channel:
         request.replies += [error] * (len(request.commands) - len(request.replies))
         self._complete(request)
 
-    def _fail_over(self, error: Error) -> None:
-        self._disconnect(error)
-        self._address_index = (self._address_index + 1) % len(self._settings.addresses)
-
     def _disconnect(self, error: Error) -> None:
-        self._near.reset()
+        for near in self.nears():
+            near.reset()
         connection, self._connection = self._connection, None
-        self._rejected_since, self._is_overdue = None, False
+        self._rejected_since, self._is_overdue, self.heard_at = None, False, 0.0
         while self._in_flight:
             self._fail(self._in_flight[0], error)
         if connection:
             connection.close()
 
-    @property
-    def _address(self) -> Address:
-        return self._settings.addresses[self._address_index]
+    async def _connect(self, deadline: float) -> Connection | None:
+        """Tries each address once, until the deadline. If none works, the waiting requests fail."""
+        errors: list[Error] = []
+        count = len(self._route.addresses)
+        while not errors or (len(errors) < count and monotonic() < deadline):
+            self._address = next(self._addresses)
+            try:
+                return await self._open()
+            except Error as error:
+                self._disconnect(error)
+                self._failures_count += 1
+                errors.append(error)
+            except BaseException:
+                self._interruptions_count += 1
+                if self._interruptions_count % 2 == 0:
+                    # The callers may all have less time than a connection takes.
+                    self._runtime.spawn(self._drain(PROBE))
+                raise
+        cause = min(errors, key=lambda it: isinstance(it, Unavailable))
+        # Only a program that has never reached the cluster is misconfigured. Others must survive an outage.
+        if self.connections_count or isinstance(cause, Unavailable):
+            cause = (Unreachable if self._failures_count >= count else NotDone)(str(cause))
+        for request in self._unsent.copy():
+            self._fail(request, cause)
+        return None
 
-    async def _connect(self) -> None:
-        address, timeout = self._address, self._settings.timeout
-        connection = self._connection = await self._runtime.connect(address, timeout, _push_handler(self._near))
-        commands: list[Command] = [(b"HELLO", b"3")]
-        if address.database:
-            commands.append((b"SELECT", b"%d" % address.database))
-        if self._settings.near_bytes:
-            commands.append((b"CLIENT", b"TRACKING", b"ON"))
-        sent_at = monotonic()
-        await connection.send([*commands, PROBE], timeout)
-        try:
-            hello, *others, probe = [await connection.read(self.silence_max) for _ in range(len(commands) + 1)]
-        except TimeoutError:
-            raise NotDone(f"{address.label} does not respond") from None
-        _check_server(address, hello, others, probe)
-        self._near.prove(probe, sent_at)
+    async def _open(self) -> Connection:
+        address, timeout = self._address, self._route.timeout
+        connection = self._connection = await self._runtime.connect(address, timeout)
+        await log_in(connection, address, timeout)
+        self._sent_at = monotonic()
+        self._prove(await prepare(connection, address, self.silence_max, is_tracked=self._route.is_tracked))
         self.connections_count += 1
+        self._failures_count = self._interruptions_count = 0
+        return connection
 
 
-def _push_handler(near: NearCache) -> Callable[[list[bytes] | None], None]:
-    """Not a method: without a reference cycle, the connection closes as soon as its cache is dropped."""
-    return lambda names: near.clear() if names is None else near.remove(names)
-
-
-def _check_server(address: Address, hello: Reply, others: list[Reply], probe: Reply) -> None:
-    if isinstance(probe, Error) and "unknown command" in str(probe):
-        raise WrongServer(
-            f"{address.label} is not the any-key port of a Scatterhoard node: it lacks HOARD.PROBE, like Redis, "
-            "Valkey and ports for Sentinel"
-        )
-    if isinstance(hello, dict) and hello.get(b"mode") == b"cluster":
-        raise WrongServer(
-            f"{address.label} is the cluster port of a node; use its any-key port, which is 1000 higher by default, "
-            "or 1000 lower with --standalone"
-        )
-    for reply in hello, *others, probe:
-        if isinstance(reply, Unavailable):
-            raise reply
-        if isinstance(reply, Error):
-            advice = "; upgrade the cluster" if reply is probe and not isinstance(reply, PermissionDenied) else ""
-            raise WrongServer(f"{address.label} cannot serve this cache: {reply}{advice}")
+def spread(addresses: Sequence[Address]) -> Sequence[Address]:
+    """Not with the shared generator: workers may all have the same seed."""
+    return random.SystemRandom().sample(addresses, len(addresses))

@@ -1,21 +1,22 @@
 """Commands of a cache: retries, the circuit breaker, and their effects on the near cache.
 
-Two jobs run in the background, and only while they have work: probes, and retries of invalidations.
+A job in the background retries invalidations, as long as there are any.
 """
 
 import logging
 import math
 import re
 import threading
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from time import monotonic
+from collections.abc import Mapping, Sequence
 
-from ._channel import PROBE, Channel, Request
+from ._channel import Request
+from ._clock import monotonic
+from ._link import Link
 from ._near import NearCache
 from ._outage import Breaker, PendingInvalidations
-from ._runtime import Command, Reply, Runtime
-from ._settings import Lifetime, Settings, milliseconds
-from ._stats import Stats
+from ._resp import Command, Reply
+from ._runtime import Runtime, start_job
+from ._settings import Lifetime, Route, Settings, milliseconds
 from .errors import Error, InDoubt, NotDone, PermissionDenied, Refused, Unavailable, WrongServer
 
 log = logging.getLogger("scatterhoard")
@@ -30,9 +31,6 @@ PENDING_SECONDS_MIN, PENDING_SECONDS_MAX = 0.1, 5.0
 # After this silence, a connection is tested before a write that cannot be repeated. Otherwise the first write after the
 # loss of a node would always be in doubt.
 UNTESTED_SECONDS_MAX = 0.01
-PROBES_PER_BOUND = 4
-# Probes end this long after the last read.
-IDLE_SECONDS = 1.0
 # Time for which a value after its soft deadline is served without asking for the right to reload it.
 STALE_SECONDS = 1.0
 
@@ -55,22 +53,19 @@ def raise_errors(replies: list[Reply]) -> list[Reply]:
 
 
 class Cluster:
-    def __init__(self, settings: Settings, runtime: Runtime, stats: Stats, pending: PendingInvalidations) -> None:
-        self.near = NearCache(settings.near_bytes, settings.max_staleness, stats)
+    def __init__(self, settings: Settings, runtime: Runtime, near: NearCache, pending: PendingInvalidations) -> None:
+        self.near = near
+        self.link = Link.shared(Route(settings.addresses, settings.timeout, near.bytes_max > 0), runtime)
         self._settings = settings
         self._runtime = runtime
-        self._stats = stats
         self._pending = pending
-        self._channel = Channel(settings, runtime, self.near)
+        self._channel = self.link.channel
         self._breaker = Breaker()
         self._patience = PATIENT_TIMEOUTS * settings.timeout
         self._lease_arguments = (b"LEASE", milliseconds(settings.lease), b"STALE")
-        self._probing = threading.Lock()
         self._retrying = threading.Lock()
-        self._read_at = 0.0
+        self._has_joined = False
         self._is_closed = False
-        # The number of the connection on which a report has failed.
-        self._unreported_connection = 0
         self._has_warned = False
         # Those that were logged in this outage.
         self._causes: set[str] = set()
@@ -164,7 +159,7 @@ class Cluster:
         finally:
             # Nothing retries them any more, so they would hide the values of other caches forever.
             self._pending.withdraw()
-            await self._channel.close()
+            await self.link.leave(self.near)
 
     async def _read(self, commands: Sequence[Command], timeout: float) -> list[Reply]:
         """A key that a pending invalidation covers gets the reply `PENDING`."""
@@ -180,6 +175,9 @@ class Cluster:
         self, commands: Sequence[Command], timeout: float, *, is_read: bool = False, is_repeatable: bool = True
     ) -> list[Reply]:
         """Returns a reply or an error for each command."""
+        if not (self._has_joined or self._is_closed):
+            self.link.join(self.near)
+            self._has_joined = True
         replies: list[Reply] = []
         for start in range(0, len(commands), BATCH_COMMANDS_MAX):
             batch = commands[start : start + BATCH_COMMANDS_MAX]
@@ -218,7 +216,9 @@ class Cluster:
     def _request(self, commands: Sequence[Command], is_read: bool) -> Request:
         if not is_read:
             return Request(commands)
-        return Request(commands, self._keep if self._settings.near_bytes else None, self._release_late)
+        if not self.near.bytes_max:
+            return Request(commands, None, self._release_late)
+        return Request(commands, self._keep, self._release_late, self.near)
 
     def _record_success(self) -> None:
         if self._breaker.record_success():
@@ -247,8 +247,6 @@ class Cluster:
 
     def _keep(self, command: Command, reply: Reply, sent_at: float) -> None:
         """Adds the reply of `HOARD.GET` to the near cache."""
-        self._read_at = sent_at
-        self._start(self._probing, self._probe_while_used)
         match reply:
             case [b"value", stored, fresh_ms, lives_ms]:
                 seconds = min(_seconds(fresh_ms), _seconds(lives_ms))
@@ -285,24 +283,13 @@ class Cluster:
                 self._pending.confirm(command, number)
         return unconfirmed
 
-    def _start(self, running: threading.Lock, job: Callable[[], Awaitable[None]]) -> None:
-        if self._is_closed or not running.acquire(blocking=False):
-            return
-        if not self._runtime.spawn(self._run(running, job)):
-            running.release()
-
-    async def _run(self, running: threading.Lock, job: Callable[[], Awaitable[None]]) -> None:
-        try:
-            await job()
-        finally:
-            running.release()
-        # An invalidation may have been added after the last check of the job.
-        self._start_retries()
+    def _has_retries(self) -> bool:
+        return bool(self._pending.numbers) and not self._is_closed
 
     def _start_retries(self) -> None:
-        if self._pending.numbers and not self._is_closed:
+        if self._has_retries():
             self._pending.publish()
-            self._start(self._retrying, self._retry_pending)
+            start_job(self._runtime, self._retrying, self._retry_pending, self._has_retries)
 
     async def _retry_pending(self) -> None:
         pause = PENDING_SECONDS_MIN
@@ -324,36 +311,6 @@ class Cluster:
         unconfirmed = self._confirm(commands, list(oldest.values()), replies)
         self._pending.add([command for command in unconfirmed if command in self._pending.numbers])
         return len(unconfirmed) < len(commands) or not commands
-
-    async def _probe_while_used(self) -> None:
-        interval = self._settings.max_staleness / PROBES_PER_BOUND
-        hits = self._stats.near_hits
-        while not self._is_closed:
-            start = monotonic()
-            if hits != self._stats.near_hits:
-                hits, self._read_at = self._stats.near_hits, start
-            elif start - self._read_at > IDLE_SECONDS:
-                return
-            deadline = start + 2 * self._channel.silence_max
-            (reply,) = await self._channel.exchange(Request([PROBE], self._prove), deadline)
-            served = self.near.take_served(start)
-            # A slow probe indicates load.
-            if served and monotonic() - start < interval:
-                await self._report(served, deadline)
-            pause = max(interval, RETRY_SECONDS_MAX) if isinstance(reply, Error) else start + interval - monotonic()
-            await self._runtime.sleep(max(pause, interval / 4))
-
-    def _prove(self, _command: Command, reply: Reply, sent_at: float) -> None:
-        if not isinstance(reply, Error):
-            self.near.prove(reply, sent_at)
-
-    async def _report(self, names: list[bytes], deadline: float) -> None:
-        """Tells the cluster that keys are in use. It is only a hint for eviction."""
-        connection = self._channel.connections_count
-        if connection != self._unreported_connection and not self._is_closed:
-            (reply,) = await self._channel.exchange(Request([(b"TOUCH", *names)]), deadline)
-            if isinstance(reply, Error):
-                self._unreported_connection = connection
 
 
 def _seconds(milliseconds: int) -> float:

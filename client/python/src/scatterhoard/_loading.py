@@ -14,13 +14,15 @@ import threading
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from time import monotonic
 from typing import Any, TypeAlias
 
-from ._cluster import PENDING, STALE_SECONDS, Cluster, log, token_of
+from ._clock import monotonic
+from ._cluster import PATIENT_TIMEOUTS, PENDING, STALE_SECONDS, Cluster, log, token_of
 from ._codec import Codec, Unreadable, codec_of
+from ._near import NearCache
 from ._outage import PendingInvalidations
-from ._runtime import Reply, Runtime, Signal
+from ._resp import Reply
+from ._runtime import Runtime, Signal
 from ._settings import Lifetime, Settings
 from ._stats import Stats
 from .errors import Error, Overloaded, WrongServer
@@ -43,12 +45,13 @@ _has_permit = ContextVar("has_permit", default=False)
 
 
 class Flight:
-    __slots__ = ("deadline", "error", "is_hit", "read_at", "signal", "stored")
+    __slots__ = ("deadline", "error", "is_hit", "read_at", "signals", "stored")
 
     def __init__(self, deadline: float) -> None:
         self.deadline = deadline
         """Others take over after this time, because a loader cannot be interrupted."""
-        self.signal: Signal | None = None
+        self.signals: dict[int, Signal] = {}
+        """By the tick of each waiting call."""
         self.stored: bytes | None = None
         self.error: Exception | None = None
         self.is_hit = False
@@ -89,11 +92,12 @@ class Core:
         self,
         settings: Settings,
         runtime: Runtime,
+        near: NearCache,
         stats: Stats,
         pending: PendingInvalidations,
         codec_warning: threading.Lock,
     ) -> None:
-        self.cluster = Cluster(settings, runtime, stats, pending)
+        self.cluster = Cluster(settings, runtime, near, pending)
         self.near = self.cluster.near
         self.stats = stats
         self.pending = pending
@@ -117,6 +121,8 @@ class Core:
         except Unreadable:
             return ...
         self.stats.near_hits += 1
+        if not self.near.is_used:
+            self.cluster.link.record_hit(self.near)
         return value
 
     def get_near_many(self, names: Iterable[bytes], codec: Codec) -> dict[bytes, Any]:
@@ -151,6 +157,11 @@ class Core:
     async def clear(self) -> None:
         self._detach(self._flights.copy())
         await self.cluster.invalidate([(b"HOARD.INVALIDATE", b"PREFIX", self._settings.prefix)])
+
+    async def close(self) -> None:
+        # First, because a removal that is cancelled becomes pending.
+        await self.runtime.stop(self._settings.lease + PATIENT_TIMEOUTS * self._settings.timeout)
+        await self.cluster.close()
 
     async def get_or_load(
         self, names: Sequence[bytes], loader: Loader, codec: Codec, lifetime: Lifetime, *, prefers_stored: bool = False
@@ -206,7 +217,7 @@ class Core:
                 if flight is None or now >= flight.deadline:
                     self._flights[name] = call.flights[name] = Flight(deadline)
                 else:
-                    flight.signal = flight.signal or self.runtime.signal()
+                    flight.signals[call.tick] = self.runtime.signal()
                     joined[name] = flight
         return joined
 
@@ -215,14 +226,13 @@ class Core:
         with self._lock:
             if self._flights.get(name) is flight:
                 del self._flights[name]
-        if flight.signal:
-            flight.signal.set()
+        for signal in flight.signals.values():
+            signal.set()
         del call.flights[name]
 
     async def _follow(self, call: Call, name: bytes, flight: Flight) -> bool:
         """Waits for the flight of another caller. Returns true if its result may be used."""
-        assert flight.signal
-        if not await flight.signal.wait(flight.deadline - monotonic()):
+        if not await flight.signals[call.tick].wait(flight.deadline - monotonic()):
             return False
         if flight.error:
             raise flight.error
@@ -379,7 +389,7 @@ class Core:
     def _start_refresh(self, call: Call, tokens: dict[bytes, bytes]) -> None:
         if not self._refreshes.acquire(blocking=False):
             self.cluster.release_later(tokens)
-        elif not self.runtime.spawn(self._refresh(call, tokens)):
+        elif not self.runtime.spawn_reload(self._refresh(call, tokens)):
             self._refreshes.release()
 
     async def _refresh(self, call: Call, tokens: dict[bytes, bytes]) -> None:

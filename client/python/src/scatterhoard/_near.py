@@ -1,17 +1,19 @@
-"""The near cache of one connection: stored bytes, and the proofs that they are fresh. Time is an argument.
+"""The near cache of one cache: stored bytes, and the proofs that they are fresh. Time is an argument.
 
-The owner reports replies and pushes in the order in which they arrive. An entry is bound to the proof that the last
+The channel reports replies and pushes in the order in which they arrive. An entry is bound to the proof that the last
 probe gave for its slot. Only a probe with the same generation and term extends that proof, so an entry is never served
 later than the bound after its read, unless its leader has confirmed that all changes were pushed.
 
 `get` takes no lock, so it is also safe in a forked process. There the inherited proofs simply expire.
 """
 
+import math
 import threading
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from ._clock import monotonic
 from ._keys import slot_of
 from ._stats import Stats
 
@@ -21,6 +23,7 @@ ENTRY_BYTES = 300
 REPORT_SECONDS = 1.0
 # Further keys are left out of a report.
 REPORT_KEYS_MAX = 256
+PROBES_PER_BOUND = 4
 
 
 @dataclass(slots=True)
@@ -46,13 +49,19 @@ class Entry:
 class NearCache:
     def __init__(self, bytes_max: int, max_staleness: float, stats: Stats) -> None:
         self.size = 0
-        self._bytes_max = bytes_max
+        self.bytes_max = bytes_max
+        self.probe_interval = max_staleness / PROBES_PER_BOUND
+        self.is_used = False
+        """True after a hit since the last probe."""
+        self._probed_at = -math.inf
         self._max_staleness = max_staleness
         self._stats = stats
-        self._lock = threading.Lock()
+        # A signal handler may call `distrust`.
+        self._lock = threading.RLock()
         self._entries: OrderedDict[bytes, Entry] = OrderedDict()
         self._proofs: list[Proof] = []
-        self._distrusted_at = 0.0
+        # Proofs that end by this time are from probes before the last `distrust`.
+        self._distrusted_until = 0.0
         self._served: list[bytes] = []
 
     def __len__(self) -> int:
@@ -61,7 +70,12 @@ class NearCache:
     def get(self, name: bytes, now: float) -> Entry | None:
         entry = self._entries.get(name)
         # The proof comes first: another thread may remove the entry and then extend its proof.
-        if entry is None or now >= entry.proof.until or now >= entry.expires:
+        if (
+            entry is None
+            or (until := entry.proof.until) <= now
+            or until <= self._distrusted_until
+            or now >= entry.expires
+        ):
             return None
         entry.is_used = True
         if now >= entry.report_at and len(self._served) < REPORT_KEYS_MAX:
@@ -73,12 +87,22 @@ class NearCache:
         slot, size = slot_of(name), ENTRY_BYTES + len(name) + len(stored or b"")
         with self._lock:
             self._remove(name)
+            if size > self.bytes_max:
+                return
             for proof in self._proofs:
-                if proof.first_slot <= slot <= proof.last_slot and size <= self._bytes_max:
+                if proof.first_slot <= slot <= proof.last_slot:
                     self._make_room(size)
                     self._entries[name] = Entry(stored, proof, expires, size)
                     self.size += size
                     return
+            self._probed_at = -math.inf
+
+    def lacks_proof(self, now: float) -> bool:
+        """Returns true if a read should be sent with a probe."""
+        return now > self._probed_at + 2 * self.probe_interval
+
+    def time_to_probe(self, now: float) -> float:
+        return self._probed_at + self.probe_interval - now if self.is_used else self.probe_interval
 
     def remove(self, names: Iterable[bytes]) -> None:
         with self._lock:
@@ -94,13 +118,14 @@ class NearCache:
         """Removes all entries and proofs, because their connection has ended."""
         with self._lock:
             self._clear([])
+            self.is_used = False
 
     def distrust(self, now: float) -> None:
         """Serves nothing until a later probe is answered: keys have changed that only the cluster knows."""
         with self._lock:
-            self._distrusted_at = max(self._distrusted_at, now)
-            for proof in self._proofs:
-                proof.until = 0.0
+            self._probed_at = -math.inf
+            if now + self._max_staleness > self._distrusted_until:
+                self._distrusted_until = now + self._max_staleness
 
     def prove(self, claims: Iterable[Sequence[int]], sent: float) -> None:
         """Processes the reply to a probe. Partitions that it leaves out keep their proofs, which expire."""
@@ -108,8 +133,9 @@ class NearCache:
             known = {(proof.first_slot, proof.last_slot, proof.leadership): proof for proof in self._proofs}
             for first, last, generation, term, *_ in claims:
                 proof = known.get((first, last, (generation, term))) or self._replace(first, last, (generation, term))
-                if sent > self._distrusted_at:
-                    proof.until = sent + self._max_staleness
+                proof.until = sent + self._max_staleness
+            if sent + self._max_staleness > self._distrusted_until:
+                self._probed_at, self.is_used = sent, False
 
     def take_served(self, probe_sent: float) -> list[bytes]:
         """Returns the keys to report. Only those that this probe has proven: a report to a partition without a leader
@@ -141,7 +167,7 @@ class NearCache:
     def _make_room(self, size: int) -> None:
         """Second-chance eviction, because a hit cannot reorder entries without the lock."""
         chances = len(self._entries)
-        while self._entries and self.size + size > self._bytes_max:
+        while self._entries and self.size + size > self.bytes_max:
             name = next(iter(self._entries))
             entry = self._entries[name]
             if entry.is_used and chances:
@@ -151,3 +177,17 @@ class NearCache:
             else:
                 self._remove(name)
                 self._stats.evictions += 1
+
+
+class Bypass(NearCache):
+    """For calls that have interrupted another call. It keeps nothing, and suspends the near cache after each write."""
+
+    def __init__(self, near: NearCache) -> None:
+        super().__init__(0, 0, Stats())
+        self._near = near
+
+    def remove(self, names: Iterable[bytes]) -> None:
+        self.distrust(monotonic())
+
+    def distrust(self, now: float) -> None:
+        self._near.distrust(now)

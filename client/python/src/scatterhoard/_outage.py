@@ -6,7 +6,7 @@ import threading
 import weakref
 from collections.abc import Iterable
 
-from ._runtime import Command
+from ._resp import Command
 
 BREAKER_FAILURES = 5
 BREAKER_PAUSE_SECONDS = 1.0
@@ -59,7 +59,8 @@ class PendingInvalidations:
         self._reference = weakref.ref(self)
         self._count_max = count_max
         self._next_number = itertools.count()
-        self._lock = threading.Lock()
+        # A signal handler may add commands.
+        self._lock = threading.RLock()
 
     def add(self, commands: Iterable[Command]) -> int:
         """Adds the commands, or moves them to the end. Returns the number of those that exceed the limit."""

@@ -3,31 +3,52 @@
 The core consists of coroutines, so that it exists once. With `_threads` they never suspend, and need no event loop.
 """
 
-from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, Protocol, TypeAlias
+import os
+import threading
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
+from typing import Any, Protocol, Self, TypeVar
 
-from ._settings import Address
+from ._address import Address
+from ._resp import Command, Reply
 
-Command: TypeAlias = tuple[bytes, ...]
-# A value of RESP3, or an instance of `Error`.
-Reply: TypeAlias = Any
-# Receives the changed keys, or None for all keys.
-PushHandler: TypeAlias = Callable[[list[bytes] | None], None]
+T = TypeVar("T")
+
+# Distinguishes a process from an ancestor that has ended, and whose id it has got.
+_forks_count = 0
+
+
+def _count_fork() -> None:
+    global _forks_count
+    _forks_count += 1
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_count_fork)
+
+
+def process_identity() -> tuple[int, int]:
+    """State under this key needs no lock that a fork could leave locked, and no hook that a server written in C could
+    skip."""
+    return os.getpid(), _forks_count
 
 
 class Connection(Protocol):
-    """Raises `Error` if it is broken."""
+    """Raises `Error` if it is broken. Only `wait` blocks, and an exception there loses no data."""
 
-    async def send(self, commands: Sequence[Command], timeout: float) -> None: ...
+    def send(self, commands: Sequence[Command]) -> None:
+        """All earlier commands must have their replies."""
 
-    async def read(self, timeout: float) -> Reply:
-        """Handles pushes until the next reply. After `TimeoutError`, it can be called again."""
+    async def wait(self, timeout: float) -> bool:
+        """Returns true as soon as `receive` can make progress."""
+
+    def receive(self) -> list[Reply]:
+        """Returns the replies and pushes that are complete."""
 
     def close(self) -> None: ...
 
 
 class Signal(Protocol):
-    """An event that is set once."""
+    """An event that is set once, for one waiter."""
 
     def set(self) -> None: ...
 
@@ -41,8 +62,18 @@ class Semaphore(Protocol):
 
 
 class Runtime(Protocol):
-    async def connect(self, address: Address, timeout: float, on_push: PushHandler) -> Connection:
-        """Returns an authenticated connection with RESP3. Raises `NotDone` or `WrongServer`."""
+    @property
+    def scope(self) -> Hashable:
+        """Runtimes with the same scope can share a connection."""
+
+    def sibling(self) -> Self:
+        """Returns a runtime with the same scope, and its own work in the background."""
+
+    def gets_signals(self) -> bool:
+        """Returns true if a signal handler may end the running call at any point."""
+
+    async def connect(self, address: Address, timeout: float) -> Connection:
+        """Raises `NotDone` or `WrongServer`."""
 
     def signal(self) -> Signal: ...
 
@@ -50,5 +81,32 @@ class Runtime(Protocol):
 
     async def sleep(self, seconds: float) -> None: ...
 
+    async def shield(self, work: Coroutine[Any, Any, T]) -> T:
+        """Runs work that continues if the calling task is cancelled."""
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
-        """Runs work in the background, with the context variables of the caller. Returns false if it cannot."""
+        """Runs work of the library in the background. Returns false if it cannot."""
+
+    def spawn_reload(self, work: Coroutine[Any, Any, None]) -> bool:
+        """Like `spawn`, with the context variables of the caller."""
+
+    async def stop(self, timeout: float) -> None:
+        """Waits for shielded work and reloads, and then cancels all tasks."""
+
+
+def start_job(
+    runtime: Runtime, running: threading.Lock, job: Callable[[], Awaitable[None]], has_work: Callable[[], bool]
+) -> None:
+    """Runs a job in the background while it has work, unless it is running."""
+
+    async def run() -> None:
+        # The job takes the lock, because its starter could be interrupted while it holds it. The loop finds work that
+        # was added after the last check of the job.
+        while has_work() and running.acquire(blocking=False):
+            try:
+                await job()
+            finally:
+                running.release()
+
+    if not running.locked():
+        runtime.spawn(run())

@@ -6,11 +6,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from types import EllipsisType
-from typing import Any, TypeAlias, TypedDict
-from urllib.parse import urlsplit
+from typing import TypeAlias, TypedDict
 
-from redis.connection import parse_url
-
+from ._address import Address
 from ._codec import CodecName
 
 Seconds: TypeAlias = float | timedelta
@@ -21,9 +19,6 @@ Tags: TypeAlias = Iterable[str | bytes]
 # Limits of the server.
 TAGS_COUNT_MAX = 32
 LEASE_SECONDS_MAX = 600
-
-# Other options of redis-py would change the protocol or the timeouts.
-URL_OPTIONS = {"host", "port", "path", "db", "username", "password", "client_name"}
 
 
 class Options(TypedDict, total=False):
@@ -54,35 +49,13 @@ class Options(TypedDict, total=False):
     """Number of unconfirmed invalidations that are retried. Default: 65,536."""
 
 
-@dataclass(frozen=True, repr=False)
-class Address:
-    label: str
-    """For messages: without credentials."""
-    database: int
-    is_tls: bool
-    arguments: dict[str, Any]
-    """For a connection of redis-py."""
+@dataclass(frozen=True)
+class Route:
+    """The settings of a connection."""
 
-    @staticmethod
-    def parse(url: str) -> "Address":
-        url = url if "://" in url else f"redis://{url}"
-        arguments: dict[str, Any] = parse_url(url)  # type: ignore[no-untyped-call]
-        arguments.pop("connection_class", None)
-        is_tls = url.lower().startswith("rediss:")
-        for option in arguments:
-            if option not in URL_OPTIONS and not (is_tls and option.startswith("ssl_")):
-                raise ValueError(
-                    f"the URL option {option} is not supported; only client_name, and ssl_… with rediss://"
-                )
-        if "path" not in arguments and "host" not in arguments:
-            raise ValueError("an address needs a host, as in redis://localhost:6379/1")
-        if "host" in arguments and "db" not in arguments and urlsplit(url).path.strip("/"):
-            raise ValueError("the database in a URL must be a number")
-        label = arguments.get("path") or f"{arguments['host']}:{arguments.get('port', 6379)}"
-        if is_tls:
-            # Not the default before redis-py 6.
-            arguments.setdefault("ssl_check_hostname", True)
-        return Address(label, arguments.pop("db", 0), is_tls, arguments)
+    addresses: Sequence[Address]
+    timeout: float
+    is_tracked: bool
 
 
 @dataclass(frozen=True, slots=True)

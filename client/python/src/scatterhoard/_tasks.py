@@ -1,90 +1,120 @@
-"""The runtime of `AsyncCache` in one event loop: streams and tasks of asyncio."""
+"""The runtime of `AsyncCache` in one event loop: transports and tasks of asyncio."""
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Awaitable, Coroutine, Sequence
-from typing import Any, TypeVar
+import contextvars
+import threading
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Sequence
+from typing import Any, Self, TypeVar
 
-import redis.asyncio.connection
-from redis import exceptions
-
-from . import _redis
-from ._runtime import Command, PushHandler, Reply
-from ._settings import Address
-from .errors import InDoubt
+from ._address import Address
+from ._clock import may_be_frozen
+from ._interruption import raise_interruption
+from ._resp import Command, Parser, Reply, pack
+from .errors import InDoubt, WrongServer
 
 T = TypeVar("T")
 
 TIMEOUT_SLICES = 10
 
 
+class Inbox(asyncio.Protocol):
+    """It needs no limit: a node sends one reply for each command, and one push for each key that was read."""
+
+    def __init__(self) -> None:
+        self.pieces: list[bytes] = []
+        self.end: object = None
+        self.changed = asyncio.Event()
+
+    def data_received(self, data: bytes) -> None:
+        self.pieces.append(data)
+        self.changed.set()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.end = exc or "closed by the server"
+        self.changed.set()
+
+
 class Connection:
-    def __init__(self, connection: Any, label: str) -> None:
-        self._connection = connection
-        self._writer: asyncio.StreamWriter = connection._writer
+    def __init__(self, transport: asyncio.Transport, inbox: Inbox, label: str) -> None:
+        self._transport = transport
+        self._inbox = inbox
         self._label = label
+        self._parser = Parser()
         # A loop closes its suspended generators before it ends. Later, the connection could not be closed any more.
-        self.guard = _close_at_end(connection)
+        self.guard = _close_at_end(transport)
 
-    async def send(self, commands: Sequence[Command], timeout: float) -> None:
-        # Needs no `drain`: the next commands are sent after the replies to these.
-        self._writer.write(_redis.pack(commands))
+    def send(self, commands: Sequence[Command]) -> None:
+        if not self._transport.is_closing():
+            self._transport.write(pack(commands))
 
-    async def read(self, timeout: float) -> Reply:
-        try:
-            return await _within(self._connection.read_response(disconnect_on_error=False), timeout)
-        except exceptions.ResponseError as error:
-            return _redis.reply_error(error)
-        except TimeoutError:
-            raise
-        except _redis.FAILURES as error:
-            raise InDoubt(f"lost the connection to {self._label}: {error}") from error
+    async def wait(self, timeout: float) -> bool:
+        return bool(self._inbox.end) or await _is_in_time(self._inbox.changed.wait(), timeout, TIMEOUT_SLICES)
+
+    def receive(self) -> list[Reply]:
+        inbox = self._inbox
+        if inbox.end and not inbox.pieces:
+            raise InDoubt(f"lost the connection to {self._label}: {inbox.end}")
+        pieces, inbox.pieces = inbox.pieces, []
+        inbox.changed.clear()
+        return self._parser.feed(b"".join(pieces))
 
     def close(self) -> None:
-        _close(self._connection)
+        _close(self._transport)
 
 
-def _close(connection: Any) -> None:
-    writer, connection._writer, connection._reader = connection._writer, None, None
-    if writer:
-        # Fails if the loop is closed.
-        with contextlib.suppress(RuntimeError):
-            writer.transport.abort()
+def _close(transport: asyncio.Transport) -> None:
+    # Fails if the loop is closed.
+    with contextlib.suppress(RuntimeError):
+        transport.abort()
 
 
-async def _close_at_end(connection: Any) -> AsyncGenerator[None, None]:
+async def _close_at_end(transport: asyncio.Transport) -> AsyncGenerator[None, None]:
     try:
         yield
     finally:
-        _close(connection)
+        _close(transport)
 
 
-async def _within(work: Awaitable[T], timeout: float) -> T:
-    """Counts the timeout in slices. A blocked event loop uses up only one, so it is not mistaken for a silent node."""
+def _call_later(seconds: float, callback: Callable[[], None]) -> asyncio.TimerHandle | threading.Timer:
     loop = asyncio.get_running_loop()
-    timer: asyncio.TimerHandle
+    if not may_be_frozen():
+        return loop.call_later(seconds, callback)
 
-    def count(slices_left: int) -> None:
-        nonlocal timer
-        if slices_left:
-            timer = loop.call_later(timeout / TIMEOUT_SLICES, count, slices_left - 1)
-        else:
-            scope.reschedule(loop.time())
+    def wake() -> None:
+        with contextlib.suppress(RuntimeError):
+            loop.call_soon_threadsafe(callback)
 
-    async with asyncio.timeout(None) as scope:
-        timer = loop.call_later(timeout / TIMEOUT_SLICES, count, TIMEOUT_SLICES - 1)
-        try:
-            return await work
-        finally:
-            timer.cancel()
+    timer = threading.Timer(seconds, wake)
+    timer.daemon = True
+    timer.start()
+    return timer
 
 
-async def _is_in_time(work: Awaitable[object], timeout: float) -> bool:
+async def _is_in_time(work: Awaitable[object], timeout: float, slices: int = 1) -> bool:
+    """Counts the timeout in slices. A blocked event loop uses up only one, so it is not mistaken for a silent node."""
+    seconds, scope = timeout / slices, asyncio.timeout(None)
+    timer: asyncio.TimerHandle | threading.Timer
+
+    def count() -> None:
+        nonlocal timer, slices
+        slices -= 1
+        if slices > 0:
+            timer = _call_later(seconds, count)
+        elif slices == 0:
+            scope.reschedule(0)
+
+    timer = _call_later(seconds, count)
     try:
-        async with asyncio.timeout(timeout):
+        async with scope:
             await work
     except TimeoutError:
+        if not scope.expired():
+            raise
         return False
+    finally:
+        slices = 0
+        timer.cancel()
     return True
 
 
@@ -112,26 +142,38 @@ class Semaphore:
 
 class Tasks:
     def __init__(self) -> None:
-        self.loop = asyncio.get_running_loop()
+        self.scope = asyncio.get_running_loop()
         # The loop has only weak references to its tasks.
-        self._tasks: set[asyncio.Task[Any]] = set()
+        self._jobs: set[asyncio.Task[Any]] = set()
+        self._promised: set[asyncio.Task[Any]] = set()
 
-    async def connect(self, address: Address, timeout: float, on_push: PushHandler) -> Connection:
-        async def handle(push: list[Any]) -> None:
-            on_push(push[1])
+    def sibling(self) -> Self:
+        return type(self)()
 
-        connection = _redis.new_connection(redis.asyncio.connection, address, None)
+    def gets_signals(self) -> bool:
+        return False
+
+    async def connect(self, address: Address, timeout: float) -> Connection:
+        options, opened = address.options, []
+        if options.get("ssl_validate_ocsp"):
+            raise WrongServer("AsyncCache does not support ssl_validate_ocsp")
+
+        async def open_transport() -> None:
+            if "path" in options:
+                opened.append(await self.scope.create_unix_connection(Inbox, options["path"]))
+            else:
+                context = address.tls_context() if address.is_tls else None
+                opened.append(await self.scope.create_connection(Inbox, options["host"], options["port"], ssl=context))
+
         try:
-            await _within(connection.connect(), timeout)
-        except BaseException as error:
-            _close(connection)
-            if isinstance(error, _redis.FAILURES):
-                raise _redis.connect_error(address, error) from error
-            raise
-        connection._parser.set_invalidation_push_handler(handle)
-        result = Connection(connection, address.label)
-        await anext(result.guard)
-        return result
+            if not await _is_in_time(open_transport(), timeout, TIMEOUT_SLICES):
+                raise TimeoutError
+        except OSError as error:
+            raise_interruption(error)
+            raise address.connect_error(error) from error
+        connection = Connection(*opened[0], address.label)
+        await anext(connection.guard)
+        return connection
 
     def signal(self) -> Signal:
         return Signal()
@@ -140,34 +182,36 @@ class Tasks:
         return Semaphore(count)
 
     async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
+        await Signal().wait(seconds)
+
+    async def shield(self, work: Coroutine[Any, Any, T]) -> T:
+        task = _keep(self.scope.create_task(work), self._promised)
+        # After a cancellation, nobody else retrieves the exception.
+        task.add_done_callback(lambda it: it.cancelled() or it.exception())
+        await asyncio.wait([task])
+        return task.result()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
-        if self.loop.is_closed():
+        if self.scope.is_closed():
             work.close()
             return False
-        self._keep(self.loop.create_task(work))
+        _keep(contextvars.Context().run(self.scope.create_task, work), self._jobs)
         return True
 
-    async def shield(self, work: Coroutine[Any, Any, T], grace: float) -> T:
-        """Runs work in its own task. If the caller is cancelled, the task continues for at most `grace` seconds: other
-        callers may depend on its load, or on its turn at the connection."""
-        task = self.loop.create_task(work)
-        try:
-            return await asyncio.shield(task)
-        except asyncio.CancelledError:
-            timer = self.loop.call_later(grace, task.cancel)
-            task.add_done_callback(lambda _: timer.cancel())
-            task.add_done_callback(lambda _: task.cancelled() or task.exception())
-            self._keep(task)
-            raise
+    def spawn_reload(self, work: Coroutine[Any, Any, None]) -> bool:
+        _keep(self.scope.create_task(work), self._promised)
+        return True
 
-    async def cancel_all(self) -> None:
-        tasks = self._tasks - {asyncio.current_task()}
+    async def stop(self, timeout: float) -> None:
+        if promised := self._promised - {asyncio.current_task()}:
+            await _is_in_time(asyncio.wait(promised), timeout)
+        tasks = self._jobs | promised
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
 
-    def _keep(self, task: asyncio.Task[Any]) -> None:
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+
+def _keep(task: asyncio.Task[T], tasks: set[asyncio.Task[Any]]) -> asyncio.Task[T]:
+    tasks.add(task)
+    task.add_done_callback(tasks.discard)
+    return task

@@ -1,81 +1,166 @@
-"""The runtime of `Cache`: blocking sockets, and threads."""
+"""The runtime of `Cache`: sockets and threads. It also works with the patches of gevent."""
 
+import _thread
 import contextvars
+import select
+import socket
+import ssl
 import threading
 import time
-from collections.abc import Coroutine, Sequence
-from typing import Any, TypeVar
+import weakref
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any, Self, TypeVar
 
-import redis.connection
-from redis import exceptions
+from redis import RedisError
 
-from . import _redis
-from ._runtime import Command, PushHandler, Reply
-from ._settings import Address
+from ._address import Address
+from ._clock import monotonic
+from ._interruption import raise_interruption
+from ._resp import Command, Parser, Reply, pack
 from .errors import InDoubt
 
 T = TypeVar("T")
 
-# So much fits into the empty buffer of a socket, so it needs no system call for another timeout.
-UNBLOCKED_BYTES_MAX = 4096
+# More than a TLS record, so no decrypted bytes remain that `poll` would not report.
+RECEIVE_BYTES_MAX = 1 << 16
+
+# The calls that this thread has begun and that are not in a loader. A call that finds one comes from a signal handler
+# or a finalizer, and must not wait for the locks, the turn or the loads of the interrupted call.
+depth = contextvars.ContextVar("depth", default=0)
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine of the core in this thread."""
+    outer = depth.get()
     try:
+        depth.set(outer + 1)
         work.send(None)
     except StopIteration as end:
         result: T = end.value
         return result
+    finally:
+        depth.set(outer)
     raise AssertionError("the core awaits only its runtime, which never suspends")
 
 
+def call_loader(loader: Callable[..., T], *args: Any) -> T:
+    inner = depth.get()
+    try:
+        depth.set(inner - 1)
+        return loader(*args)
+    finally:
+        depth.set(inner)
+
+
 class Connection:
-    def __init__(self, connection: Any, label: str) -> None:
-        self._connection = connection
-        self._socket = connection._sock
+    def __init__(self, link: socket.socket, label: str) -> None:
+        link.setblocking(False)
+        self._socket = link
         self._label = label
-        self._timeout = 0.0
+        self._parser = Parser()
+        self._unsent = memoryview(b"")
+        # The handlers of `atexit` may still use their caches.
+        weakref.finalize(self, link.close).atexit = False
 
-    async def send(self, commands: Sequence[Command], timeout: float) -> None:
-        data = _redis.pack(commands)
+    def send(self, commands: Sequence[Command]) -> None:
+        self._unsent = memoryview(pack(commands))
+        self._flush()
+
+    async def wait(self, timeout: float) -> bool:
+        if not hasattr(select, "poll"):
+            return any(select.select([self._socket], [self._socket] if self._unsent else [], [], timeout))
+        poll = select.poll()
+        poll.register(self._socket, select.POLLIN | select.POLLOUT if self._unsent else select.POLLIN)
+        return bool(poll.poll(1000 * timeout))
+
+    def receive(self) -> list[Reply]:
         try:
-            if len(data) > UNBLOCKED_BYTES_MAX:
-                self._set_timeout(timeout)
-            # Not `send_packed_command`, which would silently replace a closed connection by one without tracking.
-            self._socket.sendall(data)
+            data = self._socket.recv(RECEIVE_BYTES_MAX)
         except OSError as error:
-            raise InDoubt(f"lost the connection to {self._label}: {error}") from error
-
-    async def read(self, timeout: float) -> Reply:
-        try:
-            if timeout != self._timeout:
-                self._set_timeout(timeout)
-            return self._connection.read_response(disconnect_on_error=False)
-        except exceptions.ResponseError as error:
-            return _redis.reply_error(error)
-        except exceptions.TimeoutError:
-            raise TimeoutError from None
-        except _redis.FAILURES as error:
-            raise InDoubt(f"lost the connection to {self._label}: {error}") from error
+            self._raise_unless_blocked(error)
+            self._flush()
+            return []
+        if not data:
+            raise InDoubt(f"lost the connection to {self._label}: closed by the server")
+        return self._parser.feed(data)
 
     def close(self) -> None:
-        self._connection.disconnect()
+        # Ends the connection also if a child has inherited the socket.
+        try:
+            self._socket.shutdown(socket.SHUT_RDWR)
+        except OSError as error:
+            raise_interruption(error)
+        finally:
+            self._socket.close()
 
-    def _set_timeout(self, timeout: float) -> None:
-        self._socket.settimeout(timeout)
-        self._timeout = timeout
+    def _flush(self) -> None:
+        try:
+            while self._unsent and (count := self._socket.send(self._unsent)):
+                self._unsent = self._unsent[count:]
+        except OSError as error:
+            self._raise_unless_blocked(error)
+
+    def _raise_unless_blocked(self, error: OSError) -> None:
+        if not isinstance(error, BlockingIOError | ssl.SSLWantReadError | ssl.SSLWantWriteError):
+            raise_interruption(error)
+            raise InDoubt(f"lost the connection to {self._label}: {error}") from error
+
+
+def _open(address: Address, timeout: float) -> socket.socket:
+    """Not `create_connection`, which hides the `TimeoutError` of a signal handler if a host has several addresses."""
+    options = address.options
+    targets: list[tuple[int, Any]]
+    if "path" in options:
+        targets = [(socket.AF_UNIX, options["path"])]
+    else:
+        targets = [(it[0], it[4]) for it in socket.getaddrinfo(options["host"], options["port"], 0, socket.SOCK_STREAM)]
+    for family, target in targets[:-1]:
+        try:
+            return _open_target(address, family, target, timeout)
+        except ssl.SSLError:
+            raise
+        except OSError as error:
+            raise_interruption(error)
+    return _open_target(address, *targets[-1], timeout)
+
+
+def _open_target(address: Address, family: int, target: Any, timeout: float) -> socket.socket:
+    options, link = address.options, socket.socket(family)
+    try:
+        link.settimeout(timeout)
+        link.connect(target)
+        if "path" not in options:
+            link.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if address.is_tls:
+            link = address.tls_context().wrap_socket(link, server_hostname=options["host"])
+        if options.get("ssl_validate_ocsp"):
+            # It needs the optional dependencies of redis-py.
+            from redis import ocsp
+
+            verifier: Any = ocsp.OCSPVerifier
+            if not verifier(link, options["host"], options["port"], options.get("ssl_ca_certs")).is_valid():
+                raise ssl.SSLCertVerificationError("OCSP does not confirm it")
+    except BaseException:
+        link.close()
+        raise
+    return link
 
 
 class Signal:
+    """Not an `Event`, which an exception from a signal handler can leave locked."""
+
     def __init__(self) -> None:
-        self._event = threading.Event()
+        self._unset = threading.Lock()
+        self._unset.acquire()
 
     def set(self) -> None:
-        self._event.set()
+        try:
+            self._unset.release()
+        except RuntimeError as error:
+            raise_interruption(error)
 
     async def wait(self, timeout: float) -> bool:
-        return self._event.wait(timeout)
+        return self._unset.acquire(timeout=max(timeout, 0))
 
 
 class Semaphore:
@@ -90,15 +175,22 @@ class Semaphore:
 
 
 class Threads:
-    async def connect(self, address: Address, timeout: float, on_push: PushHandler) -> Connection:
-        connection = _redis.new_connection(redis.connection, address, timeout)
+    def __init__(self, depth: int = 0) -> None:
+        self.scope = depth
+        self._reloads: set[threading.Thread] = set()
+
+    def sibling(self) -> Self:
+        return type(self)(self.scope)
+
+    def gets_signals(self) -> bool:
+        return threading.get_ident() == threading.main_thread().ident
+
+    async def connect(self, address: Address, timeout: float) -> Connection:
         try:
-            connection.connect()
-        except _redis.FAILURES as error:
-            connection.disconnect()
-            raise _redis.connect_error(address, error) from error
-        connection._parser.set_invalidation_push_handler(lambda push: on_push(push[1]))
-        return Connection(connection, address.label)
+            return Connection(_open(address, timeout), address.label)
+        except (OSError, RedisError) as error:
+            raise_interruption(error)
+            raise address.connect_error(error) from error
 
     def signal(self) -> Signal:
         return Signal()
@@ -109,12 +201,41 @@ class Threads:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
+    async def shield(self, work: Coroutine[Any, Any, T]) -> T:
+        return await work
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
-        context = contextvars.copy_context()
-        try:
-            threading.Thread(target=context.run, args=(run, work), name="scatterhoard", daemon=True).start()
-        except RuntimeError:
-            # The interpreter is exiting, or has no more threads.
-            work.close()
-            return False
-        return True
+        # `Thread.start` waits, so the timeout of a greenlet could end it in the middle of a turn.
+        return _start(work, lambda: _thread.start_new_thread(run, (work,)))
+
+    def spawn_reload(self, work: Coroutine[Any, Any, None]) -> bool:
+        def reload() -> None:
+            depth.set(0)
+            try:
+                run(work)
+            finally:
+                self._reloads.discard(thread)
+
+        # No daemon: a short program would never complete a reload.
+        thread = threading.Thread(
+            target=contextvars.copy_context().run, args=[reload], name="scatterhoard", daemon=False
+        )
+        self._reloads.add(thread)
+        return _start(work, thread.start)
+
+    async def stop(self, timeout: float) -> None:
+        deadline = monotonic() + timeout
+        for thread in self._reloads.copy():
+            if thread.is_alive() and thread is not threading.current_thread():
+                thread.join(deadline - monotonic())
+
+
+def _start(work: Coroutine[Any, Any, None], start: Callable[[], object]) -> bool:
+    try:
+        start()
+    except RuntimeError as error:
+        raise_interruption(error)
+        # The interpreter is exiting, or has no more threads.
+        work.close()
+        return False
+    return True

@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from typing import Any, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, overload
 
 from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, encode
-from ._cluster import PATIENT_TIMEOUTS
 from ._codec import Codec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
@@ -156,12 +155,10 @@ class AsyncCache(BaseCache[V]):
         return decorate_now_or_later(decorate, function)
 
     async def aclose(self) -> None:
-        """Like `Cache.close`, for the running event loop. Cancels the work in the background."""
+        """Like `Cache.close`, for the running event loop. Waits for cancelled writes."""
         self._last = None
         if core := self._process().cores.pop(asyncio.get_running_loop(), None):
-            # First, because a removal that is cancelled becomes pending.
-            await _tasks(core).cancel_all()
-            await core.cluster.close()
+            await core.close()
 
     async def __aenter__(self) -> Self:
         return self
@@ -177,16 +174,15 @@ class AsyncCache(BaseCache[V]):
         process, loop = self._process(), asyncio.get_running_loop()
         core = process.cores.get(loop)
         if core is None:
-            for other, old in list(process.cores.items()):
-                if _tasks(old).loop.is_closed():
+            for other in list(process.cores):
+                if other.is_closed():
                     process.cores.pop(other, None)
-            core = process.cores[loop] = self._new_core(process, Tasks())
+            core = self._add_core(process, Tasks(), self._new_near(process))
         self._last = loop, core
         return core
 
     def _run(self, work: Async[R]) -> Async[R]:
-        grace = self._settings.lease + PATIENT_TIMEOUTS * self._settings.timeout
-        return _tasks(self._core()).shield(work, grace)
+        return self._core().runtime.shield(work)
 
     async def _load(self, name: bytes, loader: Callable[[], Awaitable[R]], codec: Codec, lifetime: Lifetime) -> R:
         async def load(_: list[bytes]) -> dict[bytes, bytes | None]:
@@ -194,8 +190,3 @@ class AsyncCache(BaseCache[V]):
 
         value: R = (await self._run(self._core().get_or_load([name], load, codec, lifetime)))[name]
         return value
-
-
-def _tasks(core: Core) -> Tasks:
-    assert isinstance(core.runtime, Tasks)
-    return core.runtime

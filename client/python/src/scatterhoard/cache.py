@@ -1,5 +1,6 @@
 """The cache for programs with threads."""
 
+import contextlib
 import functools
 import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -10,8 +11,9 @@ from ._codec import Codec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
 from ._loading import Core
+from ._near import Bypass
 from ._settings import Lifetime, Options, Tags, Ttl, encode_tags
-from ._threads import Threads, run
+from ._threads import Threads, call_loader, depth, run
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -23,7 +25,7 @@ class Cache(BaseCache[V]):
     A read that starts after a write was acknowledged never returns an older value. Only the near cache of another
     `Cache` object may lag, by at most `max_staleness`. Each read returns a new object. None means "no value".
 
-    `urls` are any-key ports, which are tried in their order. `name` is the prefix of the keys. `type` is that of the
+    `urls` are any-key ports, of which a random one is used. `name` is the prefix of the keys. `type` is that of the
     values, such as a dataclass. The cache connects at its first use, and may be used by all threads and after `fork`.
     """
 
@@ -81,7 +83,9 @@ class Cache(BaseCache[V]):
         names, core = self._names(keys), self._core()
 
         async def load(missing: list[bytes]) -> dict[bytes, bytes | None]:
-            return self._encode_loaded({it: names[it] for it in missing}, loader([names[it] for it in missing]))
+            return self._encode_loaded(
+                {it: names[it] for it in missing}, call_loader(loader, [names[it] for it in missing])
+            )
 
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
         values = core.get_near_many(names, self._codec)
@@ -175,9 +179,14 @@ class Cache(BaseCache[V]):
         return decorate_now_or_later(decorate, function)
 
     def close(self) -> None:
-        """Closes the connection; a later call opens another. Raises `InDoubt` if invalidations remain unconfirmed."""
-        if core := self._process().cores.pop(None, None):
-            run(core.cluster.close())
+        """Closes the connection, unless other caches use it; a later call opens another. Raises `InDoubt` if
+        invalidations remain unconfirmed."""
+        cores = self._process().cores
+        with contextlib.ExitStack() as closing:
+            # A signal handler leaves the core of the interrupted call open.
+            for level in [it for it in list(cores) if it >= depth.get()]:
+                if core := cores.pop(level, None):
+                    closing.callback(run, core.close())
 
     def __enter__(self) -> Self:
         return self
@@ -188,13 +197,14 @@ class Cache(BaseCache[V]):
     def _core(self) -> Core:
         """Near hits skip this, and use `_last_core`: a proof that a child has inherited is valid until it expires."""
         process = self._process()
-        core = process.cores.get(None) or process.cores.setdefault(None, self._new_core(process, Threads()))
-        self._last_core = core
+        core = self._last_core = process.cores.get(0) or self._add_core(process, Threads(), self._new_near(process))
+        if level := depth.get():
+            return process.cores.get(level) or self._add_core(process, Threads(level), Bypass(core.near))
         return core
 
     def _load(self, name: bytes, loader: Callable[[], R], codec: Codec, lifetime: Lifetime) -> R:
         async def load(_: list[bytes]) -> dict[bytes, bytes | None]:
-            return {name: encode(codec, loader())}
+            return {name: encode(codec, call_loader(loader))}
 
         value: R = run(self._core().get_or_load([name], load, codec, lifetime))[name]
         return value

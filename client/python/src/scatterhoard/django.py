@@ -17,10 +17,10 @@ from django.core.exceptions import ImproperlyConfigured
 from ._codec import Codec
 from ._keys import encode_key
 from ._loading import Core
-from ._runtime import Command, Reply
+from ._resp import Command, Reply
 from ._settings import Lifetime, Options, check_options, milliseconds
 from ._stats import Stats
-from ._threads import run
+from ._threads import call_loader, run
 from .cache import Cache
 from .errors import Refused
 
@@ -83,7 +83,7 @@ class ScatterhoardCache(BaseCache):
             return super().get_or_set(key, default, timeout, version)
 
         async def load(_: list[bytes]) -> dict[bytes, bytes]:
-            return {name: self._codec.encode(default() if callable(default) else default)}
+            return {name: self._codec.encode(call_loader(default) if callable(default) else default)}
 
         value = self._cache._last_core.get_near(name, self._codec)
         if value is ...:

@@ -1,0 +1,104 @@
+"""RESP3, as far as a cache needs it.
+
+The public interface of redis-py can neither deliver pushes in all its versions, nor continue an interrupted read.
+"""
+
+from collections.abc import Sequence
+from typing import Any, TypeAlias
+
+from .errors import Error, InDoubt, NotDone, PermissionDenied, Refused
+
+Command: TypeAlias = tuple[bytes, ...]
+# A value of RESP3, or an instance of `Error`.
+Reply: TypeAlias = Any
+
+TRANSIENT_CODES = ("CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "BUSY", "LOADING")
+BULK, INTEGER, ARRAY, PUSH, MAP, TEXT, NULL, ERROR = KINDS = b"$:*>%+_-"
+
+
+class Push(list[Reply]):
+    """A message that answers no command."""
+
+
+class Malformed(InDoubt):
+    """The server uses another protocol."""
+
+
+class NotLoggedIn(NotDone):
+    """The server does not accept the credentials."""
+
+
+class _Incomplete(Exception):
+    """Its argument is the minimum length of the data."""
+
+
+def pack(commands: Sequence[Command]) -> bytes:
+    parts = []
+    for command in commands:
+        parts.append(b"*%d\r\n" % len(command))
+        parts += [b"$%d\r\n%b\r\n" % (len(argument), argument) for argument in command]
+    return b"".join(parts)
+
+
+class Parser:
+    def __init__(self) -> None:
+        self._pieces: list[bytes] = []
+        self._missing_bytes = 0
+
+    def feed(self, data: bytes) -> list[Reply]:
+        """Returns the replies and pushes that the data completes."""
+        if self._pieces:
+            self._pieces.append(data)
+            self._missing_bytes -= len(data)
+            if self._missing_bytes > 0:
+                return []
+            data, self._pieces = b"".join(self._pieces), []
+        replies: list[Reply] = []
+        start = 0
+        try:
+            while start < len(data):
+                start = _parse(data, start, 1, replies)
+        except _Incomplete as incomplete:
+            self._pieces, self._missing_bytes = [data[start:]], incomplete.args[0] - len(data)
+        return replies
+
+
+def _parse(data: bytes, start: int, count: int, values: list[Reply]) -> int:
+    """Appends `count` values, and returns the position after them."""
+    for _ in range(count):
+        end = data.find(b"\r\n", start)
+        if end < 0 and data[start : start + 1] in KINDS:
+            raise _Incomplete(len(data) + 1)
+        kind, line, start = data[start], data[start + 1 : end], end + 2
+        if kind == BULK and line.isdigit():
+            end = start + int(line)
+            if end + 2 > len(data):
+                raise _Incomplete(end + 2)
+            values.append(data[start:end])
+            start = end + 2
+        elif kind == INTEGER and line.removeprefix(b"-").isdigit():
+            values.append(int(line))
+        elif kind in (ARRAY, PUSH, MAP) and line.isdigit():
+            parts = Push() if kind == PUSH else []
+            start = _parse(data, start, int(line) * (2 if kind == MAP else 1), parts)
+            values.append(dict(zip(parts[::2], parts[1::2], strict=True)) if kind == MAP else parts)
+        elif kind == TEXT:
+            values.append(line)
+        elif kind == NULL:
+            values.append(None)
+        elif kind == ERROR:
+            values.append(_error(line.decode(errors="replace")))
+        else:
+            raise Malformed("a reply does not follow the Redis protocol")
+    return start
+
+
+def _error(text: str) -> Error:
+    code, _, rest = text.partition(" ")
+    if code == "INDOUBT":
+        return InDoubt(text)
+    if code in ("NOAUTH", "WRONGPASS"):
+        return NotLoggedIn(rest)
+    if code in TRANSIENT_CODES or rest.startswith("max number of clients"):
+        return NotDone(text)
+    return PermissionDenied(rest) if code == "NOPERM" else Refused(rest if code == "ERR" else text)
