@@ -155,8 +155,27 @@ def test_no_read_returns_a_value_from_before_an_invalidation(connect, name):
     assert [reader.result(PATIENCE) for reader in readers] == [None] * 6
 
 
-def test_a_value_after_its_soft_deadline_is_served_while_one_caller_reloads(connect):
+def test_one_caller_reloads_while_the_others_get_the_old_value(connect):
     cache, other = connect(**NEAR), connect()
+    cache.set_many({1: "old", 2: "old"}, soft_ttl=0.001)
+    time.sleep(0.01)
+    held = HeldLoad(cache, 1, "new")
+    assert (other.get_or_load(1, never), cache.get_or_load(1, never)) == ("old", "old")
+    assert (held.finish(), cache.get(1), other.get(1)) == ("new", "new", "new")
+    assert cache.get_or_load_many([1, 2, 3], lambda keys: {it: it for it in keys}) == {1: "new", 2: 2, 3: 3}
+
+
+def test_close_waits_for_a_reload_in_the_background(connect):
+    cache = connect(background_reload=True)
+    cache.set(1, "old", soft_ttl=0.001)
+    time.sleep(0.01)
+    assert cache.get_or_load(1, lambda: time.sleep(0.1) or "new") == "old"
+    cache.close()
+    assert connect().get(1) == "new"
+
+
+def test_no_caller_waits_for_a_reload_in_the_background(connect):
+    cache, other = connect(background_reload=True, **NEAR), connect()
     cache.set(1, "old", soft_ttl=0.001)
     time.sleep(0.01)
     may_end, calls = [], []

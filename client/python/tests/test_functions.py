@@ -1,9 +1,11 @@
 """Decorated functions."""
 
 import asyncio
+import contextvars
 import enum
 import inspect
 import pickle
+import threading
 import time
 from collections import namedtuple
 from dataclasses import InitVar, dataclass
@@ -136,8 +138,8 @@ def test_the_return_annotation_is_the_type(cache):
     assert points(0) is None
 
 
-def test_a_reload_in_the_background_has_the_arguments_of_its_key(cache):
-    may_reload = [True]
+def test_a_reload_in_the_background_has_the_arguments_of_its_key(node, name):
+    cache, may_reload = Cache(node.url(), name, background_reload=True, **PATIENT), [True]
 
     @cache.cached(soft_ttl=0.001)
     def total(numbers):
@@ -182,12 +184,12 @@ def test_an_async_function_works_in_one_event_loop_after_another(node, name):
     assert calls == [1, 1] and inspect.iscoroutinefunction(point)
 
 
-def test_a_cancelled_caller_does_not_cancel_the_load_of_others(node, name):
+def test_a_waiter_takes_over_from_a_cancelled_caller(node, name):
     async def main():
         started, may_end, calls = asyncio.Event(), asyncio.Event(), []
 
         async def load():
-            calls.append(started.set())
+            calls.append(started.set() or asyncio.current_task())
             await may_end.wait()
             return "value"
 
@@ -198,7 +200,7 @@ def test_a_cancelled_caller_does_not_cancel_the_load_of_others(node, name):
             first.cancel()
             await asyncio.wait([first])
             may_end.set()
-            assert (first.cancelled(), await second, len(calls)) == (True, "value", 1)
+            assert (first.cancelled(), await second, calls) == (True, "value", [first, second])
 
     asyncio.run(main())
 
@@ -271,3 +273,37 @@ def test_the_decorator_needs_no_parentheses(cache, node, name):
             return [await triple(2), await triple(2)]
 
     assert (double(1), double(1), asyncio.run(use()), calls) == (2, 2, [6, 6], [1, 2])
+
+
+def test_loads_and_reloads_run_in_the_thread_task_and_context_of_their_caller(cache, node, name):
+    variable, async_cache = contextvars.ContextVar("variable"), AsyncCache(node.url(), name, **PATIENT)
+
+    @cache.cached(soft_ttl=0.001)
+    def in_thread():
+        return bool(variable.set(threading.current_thread()))
+
+    @async_cache.cached(soft_ttl=0.001)
+    async def in_task():
+        return bool(variable.set(asyncio.current_task()))
+
+    async def main():
+        for _ in "load", "reload":
+            assert in_thread() and variable.get() is threading.current_thread()
+            assert await in_task() and variable.get() is asyncio.current_task()
+            await asyncio.sleep(0.01)
+
+    asyncio.run(main())
+
+
+def test_a_cached_function_can_be_recursive_and_raise_stop_iteration(cache, node, name):
+    @cache.cached
+    def count(number):
+        return number and 1 + count(number - 1)
+
+    @AsyncCache(node.url(), name, **PATIENT).cached
+    async def async_count(number):
+        return number and 1 + await async_count(number - 1)
+
+    assert count(150) == asyncio.run(async_count(150)) == 150
+    with pytest.raises(StopIteration):
+        cache.get_or_load(1, iter(()).__next__)

@@ -10,10 +10,10 @@ from typing import Any, Generic, TypeAlias, TypeVar
 from ._codec import Codec
 from ._functions import FunctionKeys, FunctionNames, return_type
 from ._keys import Key, encode_key
-from ._loading import Core
+from ._loading import Core, Loader
 from ._near import NearCache
 from ._outage import PendingInvalidations
-from ._runtime import Runtime, process_identity
+from ._runtime import LoaderCall, Runtime, process_identity
 from ._settings import Lifetime, Options, Settings, Tags, Ttl
 from ._stats import Stats
 
@@ -77,16 +77,24 @@ class BaseCache(Generic[V]):
         return {self._prefix + encode_key(key): key for key in keys}
 
     def _encode_all(self, values: Mapping[K, V | None]) -> dict[bytes, bytes | None]:
-        return {name: encode(self._codec, values[key]) for name, key in self._names(values).items()}
+        return {name: self._codec.encode_optional(values[key]) for name, key in self._names(values).items()}
 
-    def _encode_loaded(self, keys: Mapping[bytes, K], values: Mapping[K, V | None]) -> dict[bytes, bytes | None]:
+
+def load_one(loader: Callable[[], Any]) -> Loader:
+    async def load(missing: list[bytes]) -> dict[bytes, Any]:
+        return {missing[0]: await LoaderCall(loader)}
+
+    return load
+
+
+def load_many(loader: Callable[[list[K]], Any], keys: Mapping[bytes, K]) -> Loader:
+    async def load(missing: list[bytes]) -> dict[bytes, Any]:
+        values = await LoaderCall(functools.partial(loader, [keys[name] for name in missing]))
         if not isinstance(values, Mapping):
             raise TypeError(f"a loader of many keys must return a mapping, not {type(values).__qualname__}")
-        return {name: encode(self._codec, values.get(key)) for name, key in keys.items()}
+        return {name: values.get(keys[name]) for name in missing}
 
-
-def encode(codec: Codec, value: Any) -> bytes | None:
-    return None if value is None else codec.encode(value)
+    return load
 
 
 def by_key(keys: Mapping[bytes, K], values: Mapping[bytes, V | None]) -> dict[K, V]:
@@ -123,7 +131,7 @@ class Decoration:
         self._tags = tags if callable(tags) else None
         self._lifetime = cache._settings.lifetime(ttl, soft_ttl, () if callable(tags) else tags)
         self.keys = FunctionKeys(cache._prefix + cache._functions.register(function, name), function, key)
-        self._copies_arguments = key is None and self._lifetime.soft_ttl is not None
+        self._copies_arguments = key is None and self._lifetime.soft_ttl and cache._settings.background_reload
         # Not a `cached_property`: in Python 3.11 that has a lock, which a fork could leave locked.
         self.codec = cache._codec if cache._settings.codec == "pickle" else None
 
@@ -132,11 +140,11 @@ class Decoration:
         self.codec = Codec(self._cache._settings.codec, self._type or return_type(self._function, self._cache._type))
         return self.codec
 
-    def loader(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[], Any]:
+    def loader(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Loader:
         if self._copies_arguments:
             # A reload runs after the call has returned, when the caller may have changed them.
             args, kwargs = copy.deepcopy((args, kwargs))
-        return functools.partial(self._function, *args, **kwargs)
+        return load_one(functools.partial(self._function, *args, **kwargs))
 
     def lifetime(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lifetime:
         if self._tags is None:

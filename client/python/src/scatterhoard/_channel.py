@@ -18,6 +18,7 @@ import threading
 import weakref
 from collections import deque
 from collections.abc import Callable, Sequence
+from typing import TypeAlias
 
 from ._address import Address
 from ._clock import monotonic
@@ -30,6 +31,8 @@ from .errors import Error, InDoubt, NotDone, Unavailable
 
 # A node that owes a reply for this many timeouts is given up. A node waits one second for a leader.
 SILENCE_TIMEOUTS = 3
+
+OnReply: TypeAlias = Callable[[Command, Reply, float], None]
 
 
 class Unreachable(NotDone):
@@ -52,7 +55,7 @@ class Request:
     def __init__(
         self,
         commands: Sequence[Command],
-        on_reply: Callable[[Command, Reply, float], None] | None = None,
+        on_reply: OnReply | None = None,
         on_late: Callable[[Sequence[Command], list[Reply]], None] | None = None,
         near: NearCache | None = None,
     ) -> None:

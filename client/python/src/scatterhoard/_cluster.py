@@ -9,7 +9,7 @@ import re
 import threading
 from collections.abc import Mapping, Sequence
 
-from ._channel import Request
+from ._channel import OnReply, Request
 from ._clock import monotonic
 from ._link import Link
 from ._near import NearCache
@@ -72,7 +72,7 @@ class Cluster:
 
     async def peek(self, names: Sequence[bytes]) -> list[Reply]:
         """Returns the replies of `HOARD.GET`. Raises the first error."""
-        replies = await self._read([(b"HOARD.GET", name) for name in names], self._patience)
+        replies = await self._read([(b"HOARD.GET", name) for name in names], self._patience, self._keep)
         for reply in replies:
             if isinstance(reply, Error):
                 raise NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
@@ -80,12 +80,19 @@ class Cluster:
 
     async def peek_briefly(self, name: bytes) -> Reply:
         """Returns the reply of `HOARD.GET`, or an error."""
-        return (await self._read([(b"HOARD.GET", name)], self._settings.timeout))[0]
+        return (await self._read([(b"HOARD.GET", name)], self._settings.timeout, self._keep))[0]
 
-    async def lookup(self, names: Sequence[bytes]) -> list[Reply]:
-        """Returns the replies of `HOARD.GET` with a lease, or errors."""
+    async def lookup(self, names: Sequence[bytes], held: dict[bytes, bytes]) -> list[Reply]:
+        """Returns the replies of `HOARD.GET` with a lease, or errors. Adds tokens to `held` as they arrive, so that a
+        caller who is interrupted can release them."""
+
+        def on_reply(command: Command, reply: Reply, sent_at: float) -> None:
+            self._keep(command, reply, sent_at)
+            if token := token_of(reply):
+                held[command[1]] = token
+
         commands = [(b"HOARD.GET", name, *self._lease_arguments) for name in names]
-        return await self._read(commands, self._settings.timeout)
+        return await self._read(commands, self._settings.timeout, on_reply)
 
     async def fill(
         self, tokens: Mapping[bytes, bytes], values: Mapping[bytes, bytes | None], lifetime: Lifetime
@@ -161,18 +168,18 @@ class Cluster:
             self._pending.withdraw()
             await self.link.leave(self.near)
 
-    async def _read(self, commands: Sequence[Command], timeout: float) -> list[Reply]:
+    async def _read(self, commands: Sequence[Command], timeout: float, on_read: OnReply) -> list[Reply]:
         """A key that a pending invalidation covers gets the reply `PENDING`."""
         self._start_retries()
         # The cluster may still have a value that is known to be old.
         sent = [command for command in commands if not self._pending.covering(command[1])]
         if len(sent) < len(commands):
-            replies = dict(zip(sent, await self._call(sent, timeout, is_read=True), strict=True))
+            replies = dict(zip(sent, await self._call(sent, timeout, on_read=on_read), strict=True))
             return [replies.get(command, PENDING) for command in commands]
-        return await self._call(commands, timeout, is_read=True)
+        return await self._call(commands, timeout, on_read=on_read)
 
     async def _call(
-        self, commands: Sequence[Command], timeout: float, *, is_read: bool = False, is_repeatable: bool = True
+        self, commands: Sequence[Command], timeout: float, *, on_read: OnReply | None = None, is_repeatable: bool = True
     ) -> list[Reply]:
         """Returns a reply or an error for each command."""
         if not (self._has_joined or self._is_closed):
@@ -183,15 +190,15 @@ class Cluster:
             batch = commands[start : start + BATCH_COMMANDS_MAX]
             now = monotonic()
             if self._breaker.allows_call(now):
-                replies += await self._retry(batch, now + timeout, is_read, is_repeatable)
+                replies += await self._retry(batch, now + timeout, on_read, is_repeatable)
             else:
                 replies += [NotDone("not sent: the cluster repeatedly did not respond")] * len(batch)
         return replies
 
     async def _retry(
-        self, commands: Sequence[Command], deadline: float, is_read: bool, is_repeatable: bool
+        self, commands: Sequence[Command], deadline: float, on_read: OnReply | None, is_repeatable: bool
     ) -> list[Reply]:
-        replies = await self._channel.exchange(self._request(commands, is_read), deadline)
+        replies = await self._channel.exchange(self._request(commands, on_read), deadline)
         if not any([isinstance(reply, Error) for reply in replies]):
             self._record_success()
             return replies
@@ -203,7 +210,7 @@ class Cluster:
                 break
             await self._runtime.sleep(pause)
             pause = min(2 * pause, RETRY_SECONDS_MAX)
-            again = await self._channel.exchange(self._request([commands[it] for it in failed], is_read), deadline)
+            again = await self._channel.exchange(self._request([commands[it] for it in failed], on_read), deadline)
             latest = again[0]
             for index, reply in zip(failed, again, strict=True):
                 if not (isinstance(reply, NotDone) and isinstance(replies[index], InDoubt)):
@@ -213,12 +220,10 @@ class Cluster:
             self._warn_of_refusal(replies)
         return replies
 
-    def _request(self, commands: Sequence[Command], is_read: bool) -> Request:
-        if not is_read:
+    def _request(self, commands: Sequence[Command], on_read: OnReply | None) -> Request:
+        if not on_read:
             return Request(commands)
-        if not self.near.bytes_max:
-            return Request(commands, None, self._release_late)
-        return Request(commands, self._keep, self._release_late, self.near)
+        return Request(commands, on_read, self._release_late, self.near if self.near.bytes_max else None)
 
     def _record_success(self) -> None:
         if self._breaker.record_success():
@@ -247,6 +252,8 @@ class Cluster:
 
     def _keep(self, command: Command, reply: Reply, sent_at: float) -> None:
         """Adds the reply of `HOARD.GET` to the near cache."""
+        if not self.near.bytes_max:
+            return
         match reply:
             case [b"value", stored, fresh_ms, lives_ms]:
                 seconds = min(_seconds(fresh_ms), _seconds(lives_ms))
@@ -306,7 +313,7 @@ class Cluster:
         does not delay the rest."""
         oldest = self._pending.oldest(BATCH_COMMANDS_MAX)
         commands = list(oldest)
-        replies = await self._retry(commands, monotonic() + self._patience, is_read=False, is_repeatable=True)
+        replies = await self._retry(commands, monotonic() + self._patience, on_read=None, is_repeatable=True)
         self._forget(commands)
         unconfirmed = self._confirm(commands, list(oldest.values()), replies)
         self._pending.add([command for command in unconfirmed if command in self._pending.numbers])

@@ -10,6 +10,8 @@ from typing import Any, Literal, TypeAlias
 import lz4.block
 import msgspec
 
+from ._interruption import raise_interruption
+
 if sys.version_info >= (3, 14):
     from compression import zstd
 else:
@@ -49,6 +51,9 @@ class Codec:
         else:
             self._dump, self._load = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(value_type).decode
 
+    def encode_optional(self, value: Any) -> bytes | None:
+        return None if value is None else self.encode(value)
+
     def encode(self, value: Any) -> bytes:
         """Raises an error for a value that readers would not get back."""
         body = self._dump(value) if self._keeps_types else self._dump_checked(value)
@@ -66,6 +71,7 @@ class Codec:
             return self._load(stored[1:] if stored[0] == self._header else self._decompress(stored))
         # Unpickling and `__post_init__` can raise anything.
         except Exception as error:
+            raise_interruption(error)
             raise Unreadable(str(error)) from error
 
     def _dump_checked(self, value: Any) -> bytes:

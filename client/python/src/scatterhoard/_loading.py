@@ -5,7 +5,8 @@ that does. Later callers wait for the flight. They use its result only if they a
 the lookup was sent, or the loader started, or a fill was sent that the cluster accepted. Otherwise they start another
 flight. So no caller gets a value older than a write that was acknowledged before its call.
 
-A caller completes its own flights before it waits for others, so callers with several keys cannot deadlock.
+A caller completes its own flights before it waits for others, so callers with several keys cannot deadlock. It
+reloads a value after it has completed the flight with the old one, so no other caller waits for a reload.
 """
 
 import itertools
@@ -13,13 +14,14 @@ import os
 import threading
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeAlias
 
 from ._clock import monotonic
 from ._cluster import PATIENT_TIMEOUTS, PENDING, STALE_SECONDS, Cluster, log, token_of
 from ._codec import Codec, Unreadable, codec_of
-from ._near import NearCache
+from ._interruption import interruption, raise_interruption
+from ._near import Bypass, NearCache
 from ._outage import PendingInvalidations
 from ._resp import Reply
 from ._runtime import Runtime, Signal
@@ -27,17 +29,17 @@ from ._settings import Lifetime, Settings
 from ._stats import Stats
 from .errors import Error, Overloaded, WrongServer
 
-# Returns the encoded value for each name; None if the source has none.
-Loader: TypeAlias = Callable[[list[bytes]], Awaitable[Mapping[bytes, bytes | None]]]
+# Returns the value for each name; None if the source has none.
+Loader: TypeAlias = Callable[[list[bytes]], Awaitable[Mapping[bytes, Any]]]
 
 # Pauses between lookups while another process loads. `HOARD.WAIT` would block the shared connection.
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.005, 0.05
 # After this many leases a caller loads without one. More than two, so that after a failed loader one caller loads,
 # and not all that have waited for it.
 WAIT_LEASES_MAX = 2.5
-# Further values after their soft deadline are reloaded by later reads.
+# In the background. Further values after their soft deadline are reloaded by later reads.
 REFRESHES_MAX = 16
-# Loads of a key inside its own loader. With asyncio each has its own task, so Python would not end a recursion.
+# Loads of a key inside its own loader. Python would not end a recursion through tasks or threads.
 NESTED_LOADS_MAX = 32
 
 # True inside a loader that has a permit. Nested loads share it; otherwise they could wait for each other.
@@ -69,7 +71,14 @@ class Call:
     prefers_stored: bool
     flights: dict[bytes, Flight] = field(default_factory=dict)
     """Those that it owns and has not completed."""
+    held: dict[bytes, bytes] = field(default_factory=dict)
+    """The tokens that it must use or release."""
     values: dict[bytes, Any] = field(default_factory=dict)
+
+    def hand_over(self, tokens: dict[bytes, bytes]) -> dict[bytes, bytes]:
+        for name in tokens:
+            self.held.pop(name, None)
+        return tokens
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +186,13 @@ class Core:
                 joined = self._join(call, names)
                 if call.flights:
                     await self._fly(call)
+            except BaseException as error:
+                if call.held and isinstance(error, GeneratorExit):
+                    self.cluster.release_later(call.held.copy())
+                elif call.held:
+                    # It waits, because the exception may end the process.
+                    await self.runtime.shield(self.cluster.release(call.held.copy()))
+                raise
             finally:
                 # After an exception. The callers that wait for a flight without an error try again.
                 for name in list(call.flights):
@@ -215,7 +231,7 @@ class Core:
             for name in names:
                 flight = self._flights.get(name)
                 if flight is None or now >= flight.deadline:
-                    self._flights[name] = call.flights[name] = Flight(deadline)
+                    call.flights[name] = self._flights[name] = Flight(deadline)
                 else:
                     flight.signals[call.tick] = self.runtime.signal()
                     joined[name] = flight
@@ -268,7 +284,7 @@ class Core:
         pause = POLL_SECONDS_MIN
         while True:
             names, read_at = list(call.flights), next(self._ticks)
-            replies = await self.cluster.lookup(names)
+            replies = await self.cluster.lookup(names, call.held)
             misses = {}
             stale = {}
             for name, reply in zip(names, replies, strict=True):
@@ -276,10 +292,12 @@ class Core:
                     misses[name] = reply
                 elif reply[0] == b"stale" and (token := token_of(reply)):
                     stale[name] = token
-            if stale:
-                self._start_refresh(call, stale)
+            if stale and self._settings.background_reload:
+                self._start_reload(call, stale)
             if misses:
                 await self._handle_misses(call, misses)
+            if stale and not self._settings.background_reload:
+                await self._reload(call, stale)
             if not call.flights:
                 return
             await self.runtime.sleep(pause)
@@ -299,6 +317,8 @@ class Core:
     async def _handle_misses(self, call: Call, replies: dict[bytes, Reply]) -> None:
         tokens, unleased, unreadable = {}, [], []
         has_given_up = monotonic() - call.started_at > WAIT_LEASES_MAX * self._settings.lease
+        # The lease may belong to the call that this one has interrupted.
+        has_given_up |= isinstance(self.near, Bypass)
         for name, reply in replies.items():
             if isinstance(reply, WrongServer):
                 raise reply
@@ -325,7 +345,6 @@ class Core:
         """Loads values that are not cached, because no invalidation would reach them."""
         needs_permit = not _has_permit.get()
         if needs_permit and not await self._permits.acquire(self._settings.lease):
-            self.cluster.release_later(tokens)
             count = self._settings.degraded_loads_max
             error = Overloaded(f"the cluster is unavailable, and none of the {count} running loaders finished in time")
             for name in unleased:
@@ -344,20 +363,16 @@ class Core:
         loaded_at = next(self._ticks)
         try:
             values = await self._run_loader(call, names)
-        except GeneratorExit:
-            raise
         except BaseException as error:
             self.stats.misses += len(names)
-            for name in names:
-                # An interruption concerns only this caller.
-                call.flights[name].error = error if isinstance(error, Exception) else None
-            # Not in the background, because the exception may end the process.
-            await self.cluster.release(tokens)
+            if isinstance(error, Exception) and interruption(error) is None:
+                for name in names:
+                    call.flights[name].error = error
             raise
         filled_at = next(self._ticks)
         # The cluster accepts a fill that a pending invalidation should have voided.
         covered = {name for name in tokens if self.pending.covering(name)}
-        filled = await self.cluster.fill(tokens, values, call.lifetime)
+        filled = await self._fill(call, tokens, values)
         for name in names:
             if call.prefers_stored and name in tokens and name not in filled:
                 read_at = next(self._ticks)
@@ -376,7 +391,7 @@ class Core:
         outer = _outer_loads.get()
         _outer_loads.set((*outer, OuterLoad(os.getpid(), self._settings.databases, call.flights)))
         try:
-            values = await call.loader(names)
+            values = {name: call.codec.encode_optional(it) for name, it in (await call.loader(names)).items()}
         except Exception:
             self.stats.load_failures += 1
             raise
@@ -386,20 +401,37 @@ class Core:
             log.warning("cache %s: a load of %.1f s is not cached; raise `lease`", self._settings.name, seconds)
         return values
 
-    def _start_refresh(self, call: Call, tokens: dict[bytes, bytes]) -> None:
+    async def _fill(self, call: Call, tokens: dict[bytes, bytes], values: Mapping[bytes, bytes | None]) -> set[bytes]:
+        filled = await self.cluster.fill(tokens, values, call.lifetime)
+        call.hand_over(tokens)
+        return filled
+
+    async def _reload(self, call: Call, tokens: dict[bytes, bytes]) -> None:
+        """Replaces values after their soft deadline, also in the result of the call."""
+        try:
+            values = await self._run_loader(call, list(tokens))
+        except Exception as error:
+            raise_interruption(error)
+            log.warning("cache %s: a reload failed; the old value is served", self._settings.name, exc_info=True)
+            self.runtime.spawn(self._release_after_pause(call.hand_over(tokens)))
+            return
+        await self._fill(call, tokens, values)
+        call.values.update({name: it and call.codec.decode(it) for name, it in values.items()})
+
+    async def _release_after_pause(self, tokens: dict[bytes, bytes]) -> None:
+        """Meanwhile the leases keep all processes from calling a failing source again."""
+        await self.runtime.sleep(STALE_SECONDS)
+        await self.cluster.release(tokens)
+
+    def _start_reload(self, call: Call, tokens: dict[bytes, bytes]) -> None:
+        async def reload() -> None:
+            try:
+                await self._reload(replace(call, flights={}, held={}, values={}), tokens)
+            finally:
+                self._refreshes.release()
+
+        call.hand_over(tokens)
         if not self._refreshes.acquire(blocking=False):
             self.cluster.release_later(tokens)
-        elif not self.runtime.spawn_reload(self._refresh(call, tokens)):
-            self._refreshes.release()
-
-    async def _refresh(self, call: Call, tokens: dict[bytes, bytes]) -> None:
-        """Reloads values after their soft deadline."""
-        try:
-            await self.cluster.fill(tokens, await self._run_loader(call, list(tokens)), call.lifetime)
-        except Exception:
-            log.warning("cache %s: a reload failed; the old value is served", self._settings.name, exc_info=True)
-            # Meanwhile the leases keep all processes from calling the source again.
-            await self.runtime.sleep(STALE_SECONDS)
-            await self.cluster.release(tokens)
-        finally:
+        elif not self.runtime.spawn_reload(reload()):
             self._refreshes.release()

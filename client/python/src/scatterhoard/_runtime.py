@@ -1,11 +1,11 @@
 """The I/O that the core needs. `_threads` implements it by blocking, and `_tasks` with asyncio.
 
-The core consists of coroutines, so that it exists once. With `_threads` they never suspend, and need no event loop.
+The core consists of coroutines, so that it exists once. With `_threads` they need no event loop.
 """
 
 import os
 import threading
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Hashable, Sequence
 from typing import Any, Protocol, Self, TypeVar
 
 from ._address import Address
@@ -30,6 +30,17 @@ def process_identity() -> tuple[int, int]:
     """State under this key needs no lock that a fork could leave locked, and no hook that a server written in C could
     skip."""
     return os.getpid(), _forks_count
+
+
+class LoaderCall:
+    """The core awaits this, and the `run` of its runtime makes the call. So the frames of the core are not on the
+    stack of a loader, where they would limit a recursive function to few levels."""
+
+    def __init__(self, loader: Callable[[], Any]) -> None:
+        self.loader = loader
+
+    def __await__(self) -> Generator[Self, Any, Any]:
+        return (yield self)
 
 
 class Connection(Protocol):

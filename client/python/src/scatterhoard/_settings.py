@@ -27,7 +27,10 @@ class Options(TypedDict, total=False):
     ttl: Seconds | None
     """Time to live of a value; None: unlimited. Default: 600."""
     soft_ttl: Seconds | None
-    """Age from which a value is reloaded in the background, while it is still returned. Default: None."""
+    """Age from which one caller reloads a value, while the others get the old one. Default: None."""
+    background_reload: bool
+    """Reloads run in another thread or task, and no caller waits. Only for loaders that use nothing of their caller,
+    such as its database session or its thread's language. Default: False."""
     not_found_ttl: Seconds
     """Time to live of the information that a loader returned None. Default: 60."""
     jitter: float
@@ -98,6 +101,9 @@ class Settings:
         self.databases = frozenset((address.label, address.database) for address in self.addresses)
         """Caches that have one of these in common have the same keys."""
         self.codec = options.get("codec", "msgpack")
+        self.background_reload = options.get("background_reload", False)
+        if not isinstance(self.background_reload, bool):
+            raise TypeError(f"background_reload must be True or False, not {self.background_reload!r}")
         self.near_bytes = _count("near_bytes", options.get("near_bytes", 0), 0)
         self.max_staleness = _seconds("max_staleness", options.get("max_staleness", 0.2))
         self.lease = _seconds("lease", options.get("lease", 12))

@@ -4,18 +4,45 @@ import asyncio
 import contextlib
 import contextvars
 import threading
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Sequence
+import types
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Sequence
 from typing import Any, Self, TypeVar
 
 from ._address import Address
 from ._clock import may_be_frozen
 from ._interruption import raise_interruption
 from ._resp import Command, Parser, Reply, pack
+from ._runtime import LoaderCall
 from .errors import InDoubt, WrongServer
 
 T = TypeVar("T")
 
 TIMEOUT_SLICES = 10
+
+
+@types.coroutine
+def run(work: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
+    """Runs a coroutine of the core, and its loaders, in this task."""
+    resume: Callable[[Any], Any] = work.send
+    outcome: Any = None
+    try:
+        while True:
+            step = resume(outcome)
+            try:
+                outcome = (yield from _await(step.loader).__await__()) if isinstance(step, LoaderCall) else (yield step)
+                resume = work.send
+            except BaseException as error:
+                resume, outcome = work.throw, error
+    except StopIteration as end:
+        result: T = end.value
+        return result
+    finally:
+        # The traceback of an exception refers to this frame.
+        del outcome
+
+
+async def _await(call: Callable[[], Awaitable[T]]) -> T:
+    return await call()
 
 
 class Inbox(asyncio.Protocol):
@@ -199,7 +226,7 @@ class Tasks:
         return True
 
     def spawn_reload(self, work: Coroutine[Any, Any, None]) -> bool:
-        _keep(self.scope.create_task(work), self._promised)
+        _keep(self.scope.create_task(_await(lambda: run(work))), self._promised)
         return True
 
     async def stop(self, timeout: float) -> None:

@@ -17,6 +17,7 @@ from ._address import Address
 from ._clock import monotonic
 from ._interruption import raise_interruption
 from ._resp import Command, Parser, Reply, pack
+from ._runtime import LoaderCall
 from .errors import InDoubt
 
 T = TypeVar("T")
@@ -30,26 +31,33 @@ depth = contextvars.ContextVar("depth", default=0)
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
-    """Runs a coroutine of the core in this thread."""
+    """Runs a coroutine of the core, and its loaders, in this thread."""
     outer = depth.get()
+    resume: Callable[[Any], LoaderCall] = work.send
+    outcome: Any = None
     try:
         depth.set(outer + 1)
-        work.send(None)
+        while True:
+            call = resume(outcome)
+            try:
+                depth.set(outer)
+                resume, outcome = work.send, call.loader()
+            except BaseException as error:
+                resume, outcome = work.throw, error
+            depth.set(outer + 1)
     except StopIteration as end:
         result: T = end.value
         return result
+    except BaseException as error:
+        work.close()
+        # Coroutines turn the `StopIteration` of a loader into a `RuntimeError`.
+        if isinstance(outcome, StopIteration) and error.__cause__ is outcome:
+            raise outcome from None
+        raise
     finally:
         depth.set(outer)
-    raise AssertionError("the core awaits only its runtime, which never suspends")
-
-
-def call_loader(loader: Callable[..., T], *args: Any) -> T:
-    inner = depth.get()
-    try:
-        depth.set(inner - 1)
-        return loader(*args)
-    finally:
-        depth.set(inner)
+        # The traceback of an exception refers to this frame.
+        del outcome
 
 
 class Connection:

@@ -6,13 +6,13 @@ import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, overload
 
-from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, encode
+from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, load_many, load_one
 from ._codec import Codec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
 from ._loading import Core
-from ._settings import Lifetime, Options, Tags, Ttl, encode_tags
-from ._tasks import Tasks
+from ._settings import Options, Tags, Ttl, encode_tags
+from ._tasks import Tasks, run
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -23,8 +23,8 @@ Async: TypeAlias = Coroutine[Any, Any, R]
 class AsyncCache(BaseCache[V]):
     """Like `Cache`, which documents the methods. Loaders are async.
 
-    A call that is cancelled continues in the background: its load still serves the other callers, and its removal is
-    not lost. Each event loop has its own connection and near cache.
+    A loader runs in the task of its caller. If that is cancelled, a waiting caller loads instead. A write or an
+    invalidation that is cancelled continues in the background. Each event loop has its own connection and near cache.
     """
 
     @overload
@@ -42,13 +42,13 @@ class AsyncCache(BaseCache[V]):
     async def get(self, key: Key) -> V | None:
         name = self._prefix + encode_key(key)
         value: V | None = self._get_near(name, self._codec)
-        return (await self._run(self._core().get([name], self._codec))).get(name) if value is ... else value
+        return (await self._core().get([name], self._codec)).get(name) if value is ... else value
 
     async def get_many(self, keys: Iterable[K]) -> dict[K, V]:
         names, core = self._names(keys), self._core()
         values = core.get_near_many(names, self._codec)
         if missing := [name for name in names if name not in values]:
-            values |= await self._run(core.get(missing, self._codec))
+            values |= await core.get(missing, self._codec)
         return by_key(names, values)
 
     async def get_or_load(
@@ -57,7 +57,8 @@ class AsyncCache(BaseCache[V]):
         name = self._prefix + encode_key(key)
         value: R = self._get_near(name, self._codec)
         if value is ...:
-            return await self._load(name, loader, self._codec, self._settings.lifetime(ttl, soft_ttl, tags))
+            lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
+            value = (await run(self._core().get_or_load([name], load_one(loader), self._codec, lifetime)))[name]
         return value
 
     async def get_or_load_many(
@@ -70,14 +71,11 @@ class AsyncCache(BaseCache[V]):
         tags: Tags = (),
     ) -> dict[K, V]:
         names, core = self._names(keys), self._core()
-
-        async def load(missing: list[bytes]) -> dict[bytes, bytes | None]:
-            return self._encode_loaded({it: names[it] for it in missing}, await loader([names[it] for it in missing]))
-
+        load = load_many(loader, names)
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
         values = core.get_near_many(names, self._codec)
         if missing := [name for name in names if name not in values]:
-            values |= await self._run(core.get_or_load(missing, load, self._codec, lifetime))
+            values |= await run(core.get_or_load(missing, load, self._codec, lifetime))
         return by_key(names, values)
 
     async def set(self, key: Key, value: V | None, *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()) -> None:
@@ -87,19 +85,19 @@ class AsyncCache(BaseCache[V]):
         self, values: Mapping[K, V | None], *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()
     ) -> None:
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
-        await self._run(self._core().store(self._encode_all(values), lifetime))
+        await self._shield(self._core().store(self._encode_all(values), lifetime))
 
     async def delete(self, key: Key) -> bool:
         return await self.delete_many([key]) > 0
 
     async def delete_many(self, keys: Iterable[Key]) -> int:
-        return await self._run(self._core().delete(list(self._names(keys))))
+        return await self._shield(self._core().delete(list(self._names(keys))))
 
     async def invalidate_tag(self, *tags: str | bytes) -> None:
-        await self._run(self._core().invalidate_tags(encode_tags(tags)))
+        await self._shield(self._core().invalidate_tags(encode_tags(tags)))
 
     async def clear(self) -> None:
-        await self._run(self._core().clear())
+        await self._shield(self._core().clear())
 
     @overload
     def cached(self, function: Callable[P, Awaitable[R]], /) -> CachedFunction[P, Async[R], Async[bool]]: ...
@@ -142,12 +140,12 @@ class AsyncCache(BaseCache[V]):
                 name, codec = name_of(args, kwargs), decoration.codec or decoration.create_codec()
                 value = self._get_near(name, codec)
                 if value is ...:
-                    lifetime = decoration.lifetime(args, kwargs)
-                    return await self._load(name, decoration.loader(args, kwargs), codec, lifetime)
+                    load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
+                    return (await run(self._core().get_or_load([name], load, codec, lifetime)))[name]
                 return value
 
             async def invalidate(*args: Any, **kwargs: Any) -> bool:
-                return await self._run(self._core().delete([name_of(args, kwargs)])) > 0
+                return await self._shield(self._core().delete([name_of(args, kwargs)])) > 0
 
             call.__dict__["invalidate"] = invalidate
             return cast("CachedFunction[P, Async[R], Async[bool]]", call)
@@ -181,12 +179,5 @@ class AsyncCache(BaseCache[V]):
         self._last = loop, core
         return core
 
-    def _run(self, work: Async[R]) -> Async[R]:
+    def _shield(self, work: Async[R]) -> Async[R]:
         return self._core().runtime.shield(work)
-
-    async def _load(self, name: bytes, loader: Callable[[], Awaitable[R]], codec: Codec, lifetime: Lifetime) -> R:
-        async def load(_: list[bytes]) -> dict[bytes, bytes | None]:
-            return {name: encode(codec, await loader())}
-
-        value: R = (await self._run(self._core().get_or_load([name], load, codec, lifetime)))[name]
-        return value

@@ -6,14 +6,13 @@ import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
-from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, encode
-from ._codec import Codec
+from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, load_many, load_one
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
 from ._loading import Core
 from ._near import Bypass
-from ._settings import Lifetime, Options, Tags, Ttl, encode_tags
-from ._threads import Threads, call_loader, depth, run
+from ._settings import Options, Tags, Ttl, encode_tags
+from ._threads import Threads, depth, run
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -67,7 +66,8 @@ class Cache(BaseCache[V]):
         name = self._prefix + encode_key(key)
         value: R = self._last_core.get_near(name, self._codec)
         if value is ...:
-            return self._load(name, loader, self._codec, self._settings.lifetime(ttl, soft_ttl, tags))
+            lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
+            value = (run(self._core().get_or_load([name], load_one(loader), self._codec, lifetime)))[name]
         return value
 
     def get_or_load_many(
@@ -81,12 +81,7 @@ class Cache(BaseCache[V]):
     ) -> dict[K, V]:
         """Like `get_or_load`. The loader gets the keys to load, and leaves out those without a value."""
         names, core = self._names(keys), self._core()
-
-        async def load(missing: list[bytes]) -> dict[bytes, bytes | None]:
-            return self._encode_loaded(
-                {it: names[it] for it in missing}, call_loader(loader, [names[it] for it in missing])
-            )
-
+        load = load_many(loader, names)
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
         values = core.get_near_many(names, self._codec)
         values |= run(core.get_or_load([name for name in names if name not in values], load, self._codec, lifetime))
@@ -167,7 +162,8 @@ class Cache(BaseCache[V]):
                 name, codec = name_of(args, kwargs), decoration.codec or decoration.create_codec()
                 value = self._last_core.get_near(name, codec)
                 if value is ...:
-                    return self._load(name, decoration.loader(args, kwargs), codec, decoration.lifetime(args, kwargs))
+                    load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
+                    return (run(self._core().get_or_load([name], load, codec, lifetime)))[name]
                 return value
 
             def invalidate(*args: Any, **kwargs: Any) -> bool:
@@ -201,10 +197,3 @@ class Cache(BaseCache[V]):
         if level := depth.get():
             return process.cores.get(level) or self._add_core(process, Threads(level), Bypass(core.near))
         return core
-
-    def _load(self, name: bytes, loader: Callable[[], R], codec: Codec, lifetime: Lifetime) -> R:
-        async def load(_: list[bytes]) -> dict[bytes, bytes | None]:
-            return {name: encode(codec, call_loader(loader))}
-
-        value: R = run(self._core().get_or_load([name], load, codec, lifetime))[name]
-        return value

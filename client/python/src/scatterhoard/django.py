@@ -14,13 +14,14 @@ from asgiref.sync import sync_to_async
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 
+from ._base import load_one
 from ._codec import Codec
 from ._keys import encode_key
 from ._loading import Core
 from ._resp import Command, Reply
 from ._settings import Lifetime, Options, check_options, milliseconds
 from ._stats import Stats
-from ._threads import call_loader, run
+from ._threads import run
 from .cache import Cache
 from .errors import Refused
 
@@ -39,6 +40,10 @@ _caches: dict[str, Cache[Any]] = {}
 
 class CounterCodec(Codec):
     """Stores integers as text, so that the server can increment them."""
+
+    def encode_optional(self, value: Any) -> bytes:
+        """For Django, None is a value."""
+        return self.encode(value)
 
     def encode(self, value: Any) -> bytes:
         return b"%d" % value if type(value) is int and value.bit_length() < 64 else super().encode(value)
@@ -81,12 +86,9 @@ class ScatterhoardCache(BaseCache):
         name, lifetime = self._name(key, version), self._lifetime(timeout)
         if lifetime is None:
             return super().get_or_set(key, default, timeout, version)
-
-        async def load(_: list[bytes]) -> dict[bytes, bytes]:
-            return {name: self._codec.encode(call_loader(default) if callable(default) else default)}
-
         value = self._cache._last_core.get_near(name, self._codec)
         if value is ...:
+            load = load_one(default if callable(default) else lambda: default)
             return run(self._core.get_or_load([name], load, self._codec, lifetime, prefers_stored=True))[name]
         return value
 

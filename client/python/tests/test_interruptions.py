@@ -1,0 +1,164 @@
+"""Signals, cancellations and the timeouts of greenlets concern only their caller."""
+
+import asyncio
+import contextlib
+import functools
+import itertools
+import os
+import random
+import signal
+import subprocess
+import sys
+import threading
+import time
+from dataclasses import dataclass
+
+import pytest
+from conftest import PATIENT
+from loads import in_thread, near_hit, never
+from servers import PATIENCE, ROOT, start_thread, until
+
+from scatterhoard import AsyncCache, Cache
+
+pytestmark = pytest.mark.shared
+
+
+@contextlib.contextmanager
+def handling(handler, number=signal.SIGUSR1):
+    previous = signal.signal(number, handler)
+    try:
+        yield
+    finally:
+        signal.signal(number, previous)
+
+
+def interrupt():
+    signal.raise_signal(signal.SIGUSR1)
+
+
+def interrupt_when(condition):
+    start_thread(lambda: until(condition) and signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1))
+
+
+def throw(kind, *_):
+    raise kind("limit")
+
+
+def throw_once(number, _frame):
+    signal.signal(number, signal.SIG_IGN)
+    raise OSError("limit")
+
+
+def throw_without_arguments(number, frame):
+    del number, frame
+    raise KeyError("limit")
+
+
+HANDLERS = [functools.partial(throw, it) for it in (TimeoutError, ValueError)] + [throw_once, throw_without_arguments]
+
+
+@dataclass
+class Slow:
+    def __post_init__(self):
+        interrupt()
+
+
+@pytest.mark.parametrize("handler", HANDLERS)
+def test_the_exception_of_a_handler_reaches_the_caller(relay, name, cache, handler):
+    def during_request():
+        relay.hold_after = b"held"
+        interrupt_when(lambda: b"held" in relay.requests)
+        typed.get_or_load("held", never)
+
+    typed = Cache(relay.url, name, type=Slow, **PATIENT)
+    cache.set(1, {}, soft_ttl=0.001)
+    time.sleep(0.01)
+    for call in lambda: typed.get(1), lambda: cache.get_or_load(1, interrupt), during_request:
+        with handling(handler), pytest.raises((OSError, ValueError, KeyError), match=r"^'?limit'?$"):
+            call()
+    relay.hold_after = None
+    assert in_thread(cache.get_or_load, "held", lambda: "released").result(PATIENCE) == "released"
+
+
+def test_the_time_limit_of_a_loader_does_not_reach_its_waiters(cache):
+    waiting = []
+
+    def load():
+        waiting.append(in_thread(cache.get_or_load, 1, lambda: "second"))
+        time.sleep(0.05)
+        interrupt()
+
+    with handling(HANDLERS[0]), pytest.raises(TimeoutError):
+        cache.get_or_load(1, load)
+    assert waiting[0].result(PATIENCE) == "second"
+
+
+def test_a_handler_can_use_the_cache_that_it_has_interrupted(relay, name):
+    def handler(*_):
+        relay.hold_after = None
+        seen.extend([cache.delete(1), cache.get(1), cache.get_or_load(2, lambda: "inner")])
+        cache.close()
+
+    cache, seen = Cache(relay.url, name, near_bytes=1 << 20, max_staleness=PATIENCE, **PATIENT), []
+    cache.set(1, "old")
+    near_hit(cache, lambda: cache.get(1))
+    relay.hold_after = b"LEASE"
+    interrupt_when(lambda: b"LEASE" in relay.requests)
+    with handling(handler):
+        cache.get_or_load(2, lambda: "outer")
+    assert (seen, cache.get(1)) == ([True, None, "inner"], None)
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+@pytest.mark.parametrize("threads", [0, 2])
+def test_signals_at_any_point_fail_no_other_call(cache, threads):
+    def check(key, number):
+        cache.set(key, number)
+        assert cache.get(key) == cache.get(key) == number
+
+    def write(key):
+        while not is_done.wait(random.random() / 500):
+            check(key, next(numbers))
+
+    def handler(_, frame):
+        check("handler", next(numbers))
+        # Python ignores an exception in a finalizer.
+        signal.setitimer(signal.ITIMER_REAL, 5)
+        raise TimeoutError
+
+    is_done, numbers = threading.Event(), itertools.count()
+    writers = [in_thread(write, key) for key in range(threads)]
+    with handling(handler, signal.SIGALRM):
+        for key in range(10, 160):
+            with pytest.raises(TimeoutError):
+                signal.setitimer(signal.ITIMER_REAL, random.uniform(0.00001, 0.002))
+                while True:
+                    check(key, next(numbers))
+            signal.setitimer(signal.ITIMER_REAL, 0)
+    is_done.set()
+    assert [writer.result(PATIENCE) for writer in writers] == [None] * threads
+
+
+def test_a_cancellation_at_any_point_keeps_no_lease_and_loses_no_write(node, name, cache):
+    async def main():
+        async with AsyncCache(node.url(), name, **PATIENT) as own, asyncio.timeout(PATIENCE):
+            for steps in range(1, 30):
+                load = functools.partial(own.get_or_load, -steps, lambda: asyncio.sleep(0, "value"))
+                first, second, write = map(asyncio.create_task, (load(), load(), own.set(steps, 1)))
+                for _ in range(steps):
+                    await asyncio.sleep(0, time.sleep(0.0005))
+                first.cancel()
+                write.cancel()
+                assert await second == "value"
+            write = asyncio.create_task(own.set(0, 1))
+            await asyncio.sleep(0)
+            write.cancel()
+
+    asyncio.run(main())
+    assert len(cache.get_many(range(30))) == 30
+
+
+def test_the_timeout_of_a_greenlet_fails_no_other(node, name):
+    pytest.importorskip("gevent", reason="`matrix.sh --long` installs it")
+    command = [sys.executable, ROOT / "client/python/tests/greenlets.py", node.url(), name]
+    subprocess.run(command, env=os.environ | {"PYTHONPATH": str(ROOT / "client/python/src")}, check=True)
