@@ -1,12 +1,16 @@
 """Reads, writes and loads against one node."""
 
 import random
+import threading
 import time
+from collections import defaultdict
 from dataclasses import dataclass
 
 import pytest
 from loads import HeldLoad, in_thread, near_hit, never
 from servers import PATIENCE, until
+
+from scatterhoard._loading import KEY_BYTES_MAX
 
 NEAR = {"near_bytes": 1 << 20}
 
@@ -234,10 +238,37 @@ def test_an_unreadable_value_is_a_miss_and_is_replaced(connect, client, name, fo
     assert cache.get_or_load(1, lambda: User("Ada", [])) == cache.get(1) == User("Ada", [])
 
 
-def test_a_value_that_cannot_be_stored_is_an_error_and_releases_its_lease(connect):
-    with pytest.raises(TypeError, match="User: it would be read as dict"):
-        connect().get_or_load(1, lambda: User("Ada", []))
+def test_a_result_that_cannot_be_stored_is_returned_with_one_warning(connect, caplog):
+    cache, user, together = connect(), User("Ada", []), threading.Barrier(2)
+    held = HeldLoad(cache, 1, user)
+    waiting = [in_thread(cache.get_or_load, 1, lambda: User("Bo", [together.wait(PATIENCE)])) for _ in range(2)]
+    cores = getattr(cache, "_cache", cache)._state().cores.values()
+    until(lambda: any(len(it.signals) == 2 for core in cores for it in core._flights.values()))
+    assert held.finish() is user
+    assert sorted(it.result(PATIENCE).roles for it in waiting) == [[0], [1]]
     assert connect().get_or_load(1, lambda: 1) == 1
+    (message,) = caplog.messages
+    assert "User: it would be read as dict; name its type" in message
+
+
+def test_a_write_or_reload_that_cannot_store_its_value_removes_the_old_one(connect, caplog):
+    cache, altered = connect(), defaultdict(lambda: 7)
+    cache.set_many(dict.fromkeys(range(4), "old"), soft_ttl=0.001)
+    time.sleep(0.01)
+    cache.set_many({0: "new", 1: altered})
+    assert "would lose its factory" in caplog.text
+    with pytest.raises(TypeError, match="cannot cache this object"):
+        cache.set(2, object())
+    assert cache.get_or_load(3, lambda: altered) is altered
+    assert cache.get_many(range(4)) == {0: "new"}
+
+
+def test_a_key_that_is_too_long_for_a_lease_is_named(connect, name, caplog):
+    cache, longest = connect(), "k" * (KEY_BYTES_MAX - len(f"{name}:"))
+    assert cache.get_or_load(longest, lambda: 1) == cache.get_or_load(longest, never) == 1
+    assert [cache.get_or_load(longest + "k", lambda it=it: it) for it in range(2)] == [0, 1]
+    (message,) = caplog.messages
+    assert "key is too long" in message
 
 
 def test_a_large_value_is_read_in_pieces(connect):

@@ -1,6 +1,8 @@
 """The format of values and keys, which the Rust library shares."""
 
 import enum
+import http
+import itertools
 import os
 import subprocess
 from collections import namedtuple
@@ -64,8 +66,9 @@ def test_a_rust_program_and_python_read_each_others_values(node):
         users.delete(17)
         assert "loading" in run_rust()
         assert users.get(17) == "Ada"
-        for value in "Grace", "la " * 1000:
-            users.set(17, value)
+        # With a stamp, and with a patch.
+        for value, soft_ttl in itertools.product(["Grace", "la " * 1000, http.HTTPMethod.GET], [None, 500]):
+            users.set(17, value, soft_ttl=soft_ttl)
             assert run_rust() == f'Some("{value}")\n'
         users.set(17, None)
         assert run_rust() == "None\n"

@@ -4,6 +4,7 @@
 sockets, threads and tasks only through `_runtime`.
 """
 
+from ._codec import CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key
 from ._settings import Options
@@ -16,6 +17,7 @@ __all__ = [
     "AsyncCache",
     "Cache",
     "CachedFunction",
+    "CustomCodec",
     "Error",
     "InDoubt",
     "Key",

@@ -2,17 +2,17 @@
 
 import copy
 import functools
-import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
-from ._codec import Codec
+from ._codec import OTHER_CODEC, Codec, CodecName, CustomCodec, needs_type
 from ._functions import FunctionKeys, FunctionNames, return_type
+from ._interruption import raise_interruption
 from ._keys import Key, encode_key
 from ._loading import Core, Loader
 from ._near import NearCache
-from ._outage import PendingInvalidations
+from ._process import Encoded, Process
 from ._runtime import LoaderCall, Runtime, process_identity
 from ._settings import Lifetime, Options, Settings, Tags, Ttl
 from ._stats import Stats
@@ -24,16 +24,10 @@ V = TypeVar("V")
 FunctionTags: TypeAlias = Tags | Callable[..., Tags]
 
 
-class Process:
-    """The state of a cache in one process."""
-
-    def __init__(self, settings: Settings) -> None:
-        self.stats = Stats()
-        self.pending = PendingInvalidations(settings.pending_max, settings.databases)
-        self.codec_warning = threading.Lock()
-        """Locked once a value of another codec was logged."""
-        self.cores: dict[Any, Core] = {}
-        """By the scope of their runtime."""
+class State(NamedTuple):
+    process: Process
+    cores: dict[Any, Core]
+    """By the scope of their runtime."""
 
 
 class BaseCache(Generic[V]):
@@ -44,15 +38,15 @@ class BaseCache(Generic[V]):
         self._codec = Codec(self._settings.codec, self._type)
         self._functions = FunctionNames()
         # A child keeps the state of its parent untouched: closing it could disturb the parent's sockets.
-        self._processes: dict[tuple[int, int], Process] = {}
+        self._states: dict[tuple[int, int], State] = {}
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._settings.name}>"
 
     def stats(self) -> Stats:
         """Returns the current counts of this process."""
-        process = self._process()
-        nears = [core.near for core in list(process.cores.values())]
+        process, cores = self._state()
+        nears = [core.near for core in list(cores.values())]
         return replace(
             process.stats,
             near_count=sum(map(len, nears)),
@@ -60,24 +54,24 @@ class BaseCache(Generic[V]):
             pending_invalidations=len(process.pending.numbers),
         )
 
-    def _process(self) -> Process:
+    def _state(self) -> State:
         identity = process_identity()
-        return self._processes.get(identity) or self._processes.setdefault(identity, Process(self._settings))
+        return self._states.get(identity) or self._states.setdefault(identity, State(Process(self._settings), {}))
 
-    def _new_near(self, process: Process) -> NearCache:
-        return NearCache(self._settings.near_bytes, self._settings.max_staleness, process.stats)
-
-    def _add_core(self, process: Process, runtime: Runtime, near: NearCache) -> Core:
-        core = Core(self._settings, runtime, near, process.stats, process.pending, process.codec_warning)
-        return process.cores.setdefault(runtime.scope, core)
+    def _add_core(self, runtime: Runtime, near: NearCache | None = None) -> Core:
+        process, cores = self._state()
+        if near is None:
+            near = NearCache(self._settings.near_bytes, self._settings.max_staleness, process.stats)
+        return cores.setdefault(runtime.scope, Core(self._settings, runtime, near, process))
 
     def _names(self, keys: Iterable[K]) -> dict[bytes, K]:
         if isinstance(keys, str | bytes):
             raise TypeError("keys must be a list of keys, not one key")
         return {self._prefix + encode_key(key): key for key in keys}
 
-    def _encode_all(self, values: Mapping[K, V | None]) -> dict[bytes, bytes | None]:
-        return {name: self._codec.encode_optional(values[key]) for name, key in self._names(values).items()}
+    def _encode_all(self, values: Mapping[K, V | None]) -> Encoded:
+        by_name = {name: values[key] for name, key in self._names(values).items()}
+        return self._state().process.encode_written(by_name, self._codec)
 
 
 def load_one(loader: Callable[[], Any]) -> Loader:
@@ -121,6 +115,7 @@ class Decoration:
         name: str | None,
         key: Callable[..., object] | None,
         value_type: Any,
+        codec: CodecName | CustomCodec | None,
         ttl: Ttl,
         soft_ttl: Ttl,
         tags: FunctionTags,
@@ -132,12 +127,21 @@ class Decoration:
         self._lifetime = cache._settings.lifetime(ttl, soft_ttl, () if callable(tags) else tags)
         self.keys = FunctionKeys(cache._prefix + cache._functions.register(function, name), function, key)
         self._copies_arguments = key is None and self._lifetime.soft_ttl and cache._settings.background_reload
+        self._choice = cache._settings.codec if codec is None else codec
+        self._subject = f"a result of {name or function.__qualname__}"
         # Not a `cached_property`: in Python 3.11 that has a lock, which a fork could leave locked.
-        self.codec = cache._codec if cache._settings.codec == "pickle" else None
+        self.codec = None if needs_type(self._choice) else Codec(self._choice, Any, self._subject)
 
-    def create_codec(self) -> Codec:
-        """For the first call, when the names in annotations are defined."""
-        self.codec = Codec(self._cache._settings.codec, self._type or return_type(self._function, self._cache._type))
+    def create_codec(self) -> Codec | None:
+        """For the first call, when the names in annotations are defined. Returns None if the type is not supported."""
+        try:
+            self.codec = Codec(
+                self._choice, self._type or return_type(self._function, self._cache._type), self._subject
+            )
+        except Exception as error:
+            raise_interruption(error)
+            message = f"{self._subject} is not cached: {error}; pass another `type=`, {OTHER_CODEC}"
+            self._cache._state().process.warn_once(self._subject, message)
         return self.codec
 
     def loader(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Loader:

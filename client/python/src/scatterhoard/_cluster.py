@@ -3,14 +3,17 @@
 A job in the background retries invalidations, as long as there are any.
 """
 
+import contextlib
 import logging
 import math
 import re
 import threading
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from ._channel import OnReply, Request
 from ._clock import monotonic
+from ._format import is_marker
 from ._link import Link
 from ._near import NearCache
 from ._outage import Breaker, PendingInvalidations
@@ -37,12 +40,35 @@ STALE_SECONDS = 1.0
 PENDING = [b"pending"]
 
 
+@dataclass(slots=True, eq=False)
+class Leases:
+    """The load leases for one call of a loader."""
+
+    lifetime: Lifetime
+    header: int
+    ends_at: float
+    tokens: dict[bytes, bytes] = field(default_factory=dict)
+    witnesses: dict[bytes, bytes] = field(default_factory=dict)
+    """See `_late`."""
+
+
 def token_of(reply: Reply) -> bytes | None:
     """Returns the token in a reply to `HOARD.GET`, if it grants a load lease."""
     match reply:
         case [b"load", token, _] | [b"stale", _, token, _] if token is not None:
             return token if isinstance(token, bytes) else b"%d" % token
     return None
+
+
+def _without_marker(reply: Reply) -> Reply:
+    """A marker is a miss: `["load", token or None, marker]`."""
+    if type(reply) is list and len(reply) == 4 and is_marker(reply[1]):
+        return [b"load", token_of(reply), reply[1]]
+    return reply
+
+
+def marker_of(reply: Reply) -> bytes | None:
+    return reply[2] if reply[0] == b"load" and isinstance(reply[2], bytes) else None
 
 
 def raise_errors(replies: list[Reply]) -> list[Reply]:
@@ -94,22 +120,29 @@ class Cluster:
         commands = [(b"HOARD.GET", name, *self._lease_arguments) for name in names]
         return await self._read(commands, self._settings.timeout, on_reply)
 
-    async def fill(
-        self, tokens: Mapping[bytes, bytes], values: Mapping[bytes, bytes | None], lifetime: Lifetime
-    ) -> set[bytes]:
-        """Stores loaded values. Returns the names of those that were accepted."""
-        commands = [(b"HOARD.FILL", name, token, *lifetime.arguments(values[name])) for name, token in tokens.items()]
-        replies = await self._call(commands, self._settings.timeout)
+    async def attempt(self, commands: Sequence[Command]) -> list[Reply]:
+        """Sends commands that may be repeated, and that may fail. Returns replies or errors."""
+        return await self._call(commands, self._settings.timeout)
+
+    async def fill(self, leases: Leases, values: Mapping[bytes, bytes | None]) -> set[bytes]:
+        """Stores loaded values, and ends all the leases. Returns the names of the values that were accepted."""
+        tokens, witnesses = leases.tokens, leases.witnesses
+        entries = {name: leases.lifetime.arguments(values[name]) for name in tokens if name in values}
+        replies = await self.attempt([(b"HOARD.FILL", name, tokens[name], *it) for name, it in entries.items()])
+        filled = {name for name, reply in zip(entries, replies, strict=True) if reply == 1}
+        if late := [name for name, reply in zip(entries, replies, strict=True) if reply == 0 and name in witnesses]:
+            replies = await self.attempt([(b"HOARD.SET", it, *entries[it], b"IFEQ", witnesses[it]) for it in late])
+            filled.update(name for name, reply in zip(late, replies, strict=True) if reply == b"OK")
         # A fill ends the tracking of its key, so only the next read adds the value.
         self.near.remove(tokens)
-        filled = {name for name, reply in zip(tokens, replies, strict=True) if reply == 1}
         # A token may still block others: a tag of the value was invalidated, or the request was lost.
-        self.release_later({name: token for name, token in tokens.items() if name not in filled})
+        self.release_later({name: tokens[name] for name in entries if name not in filled})
+        await self.release({name: token for name, token in tokens.items() if name not in entries})
         return filled
 
     async def release(self, tokens: Mapping[bytes, bytes]) -> None:
         """If this fails, the leases expire."""
-        await self._call([(b"HOARD.RELEASE", name, token) for name, token in tokens.items()], self._settings.timeout)
+        await self.attempt([(b"HOARD.RELEASE", name, token) for name, token in tokens.items()])
 
     def release_later(self, tokens: Mapping[bytes, bytes]) -> None:
         if tokens:
@@ -134,7 +167,15 @@ class Cluster:
 
     async def store(self, values: Mapping[bytes, bytes | None], lifetime: Lifetime) -> None:
         replaced = [(command, self._pending.numbers.get(command)) for command in [(b"DEL", name) for name in values]]
-        await self.write([(b"HOARD.SET", name, *lifetime.arguments(it)) for name, it in values.items()], list(values))
+        commands = [(b"HOARD.SET", name, *lifetime.arguments(it)) for name, it in values.items()]
+        try:
+            await self.write(commands, list(values))
+        except Refused as error:
+            # For example without memory.
+            if not isinstance(error, PermissionDenied):
+                with contextlib.suppress(Error):
+                    await self.invalidate([command for command, _ in replaced])
+            raise
         for command, number in replaced:
             self._pending.confirm(command, number)
 
@@ -175,8 +216,8 @@ class Cluster:
         sent = [command for command in commands if not self._pending.covering(command[1])]
         if len(sent) < len(commands):
             replies = dict(zip(sent, await self._call(sent, timeout, on_read=on_read), strict=True))
-            return [replies.get(command, PENDING) for command in commands]
-        return await self._call(commands, timeout, on_read=on_read)
+            return [_without_marker(replies.get(command, PENDING)) for command in commands]
+        return list(map(_without_marker, await self._call(commands, timeout, on_read=on_read)))
 
     async def _call(
         self, commands: Sequence[Command], timeout: float, *, on_read: OnReply | None = None, is_repeatable: bool = True
@@ -254,7 +295,7 @@ class Cluster:
         """Adds the reply of `HOARD.GET` to the near cache."""
         if not self.near.bytes_max:
             return
-        match reply:
+        match _without_marker(reply):
             case [b"value", stored, fresh_ms, lives_ms]:
                 seconds = min(_seconds(fresh_ms), _seconds(lives_ms))
             case [b"negative", lives_ms]:

@@ -1,31 +1,34 @@
-"""The stored format of values: `docs/use/extensions.md`, "Writing a library"."""
+"""Encodes values so that readers get them back as they were, or rejects them."""
 
 import dataclasses
 import pickle
-import sys
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal, Protocol, TypeAlias
 
-import lz4.block
 import msgspec
 
+from . import _exact, _models
+from ._format import LZ4, VALUE_BYTES_MAX, ZSTD, unwrap, wrap
 from ._interruption import raise_interruption
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 CodecName: TypeAlias = Literal["msgpack", "json", "pickle"]
 
 HEADERS = {"msgpack": 0x80, "json": 0x81, "pickle": 0x84}
 # By the low bits of a header, including those of other libraries.
 CODEC_NAMES = {0: "msgpack", 1: "json", 2: "bincode", 3: "raw", 4: "pickle"}
-ZSTD, LZ4 = 0x10, 0x20
-COMPRESSED_BYTES_MIN = 2048
-# Before compression. It is also the default limit of the nodes.
-VALUE_BYTES_MAX = 64 << 20
+# The first number that the format leaves to applications.
+CUSTOM_HEADER = 0x88
+OTHER_CODEC = "or use codec='pickle' or your own codec"
+
+
+class CustomCodec(Protocol):
+    """Your own encoding of values. The cache does not compare the result of `decode` with the value."""
+
+    def encode(self, value: Any, /) -> bytes: ...
+
+    def decode(self, data: bytes, /) -> Any:
+        """An exception makes the read a miss."""
 
 
 class Unreadable(Exception):
@@ -35,58 +38,67 @@ class Unreadable(Exception):
 class Codec:
     """Converts between values of one type and stored bytes."""
 
-    def __init__(self, name: CodecName, value_type: Any = Any) -> None:
-        if name not in HEADERS:
-            raise ValueError(f"codec must be one of {', '.join(HEADERS)}, not {name!r}")
-        self._header = HEADERS[name]
+    def __init__(self, choice: CodecName | CustomCodec, value_type: Any = Any, subject: str = "a value") -> None:
+        self.header = header_of(choice)
+        self.subject = subject
+        """For warnings."""
         self._type = value_type
-        self._keeps_types = name == "pickle"
+        self._needs_type = needs_type(choice)
         self._dump: Callable[[Any], bytes]
         self._load: Callable[[bytes], Any]
-        if name == "pickle":
+        if not isinstance(choice, str):
+            self._dump, self._load = choice.encode, choice.decode
+        elif choice == "pickle":
             # Not the highest protocol, which a process with an older Python might not know.
             self._dump, self._load = partial(pickle.dumps, protocol=5), pickle.loads
-        elif name == "json":
-            self._dump, self._load = msgspec.json.Encoder().encode, msgspec.json.Decoder(value_type).decode
         else:
-            self._dump, self._load = msgspec.msgpack.Encoder().encode, msgspec.msgpack.Decoder(value_type).decode
+            module: Any = msgspec.json if choice == "json" else msgspec.msgpack
+            self._dump, self._load = module.Encoder(enc_hook=_models.to_plain).encode, _decoder(module, value_type)
 
     def encode_optional(self, value: Any) -> bytes | None:
         return None if value is None else self.encode(value)
 
     def encode(self, value: Any) -> bytes:
-        """Raises an error for a value that readers would not get back."""
-        body = self._dump(value) if self._keeps_types else self._dump_checked(value)
+        """Raises `Altered` for a value that readers would get changed, and another error for one that does not fit the
+        codec or the type."""
+        body, patch = self._dump_checked(value) if self._needs_type else (self._dump(value), b"")
+        if not isinstance(body, bytes):
+            raise TypeError(f"a codec must return bytes, not {type(body).__qualname__}")
         if len(body) > VALUE_BYTES_MAX:
-            raise ValueError(f"a value of {len(body)} bytes exceeds the maximum of {VALUE_BYTES_MAX}")
-        if len(body) >= COMPRESSED_BYTES_MIN:
-            compressed = len(body).to_bytes(4, "little") + zstd.compress(body, level=1)
-            if len(compressed) < len(body):
-                return bytes([self._header | ZSTD]) + compressed
-        return bytes([self._header]) + body
+            raise ValueError(f"a value of {len(body)} bytes exceeds the maximum of {VALUE_BYTES_MAX}; cache its parts")
+        stored = wrap(self.header, body, patch)
+        if patch and len(stored) > VALUE_BYTES_MAX:
+            raise _exact.Altered(f"with its exact types it exceeds {VALUE_BYTES_MAX} bytes; cache its parts")
+        return stored
 
     def decode(self, stored: bytes) -> Any:
         """Returns a new object. Raises `Unreadable`."""
         try:
-            return self._load(stored[1:] if stored[0] == self._header else self._decompress(stored))
+            if stored[0] == self.header:
+                return self._load(stored[1:])
+            body, patch = unwrap(self.header, stored)
+            return _exact.apply(msgspec.msgpack.decode(patch), self._load(body)) if patch else self._load(body)
         # Unpickling and `__post_init__` can raise anything.
         except Exception as error:
             raise_interruption(error)
             raise Unreadable(str(error)) from error
 
-    def _dump_checked(self, value: Any) -> bytes:
+    def _dump_checked(self, value: Any) -> tuple[bytes, bytes]:
+        """Returns the body and the patch."""
         try:
             body = self._dump(value)
         except (TypeError, OverflowError, msgspec.MsgspecError) as error:
+            raise_interruption(error)
             advice = "store the number as text" if isinstance(error, OverflowError) else "convert it to plain data"
             raise _rejection(value, error, advice) from error
         try:
             decoded = self._load(body)
         except (TypeError, OverflowError, msgspec.MsgspecError) as error:
+            raise_interruption(error)
             raise _rejection(value, error, self._advice()) from error
         if decoded != value:
             _check_types(value, decoded, self._advice())
-        return body
+        return body, _patch(value, decoded)
 
     def _advice(self) -> str:
         if self._type is Any:
@@ -94,17 +106,42 @@ class Codec:
         declared = self._type.__qualname__ if isinstance(self._type, type) else self._type
         return f"make the value and its declared type, {declared}, agree"
 
-    def _decompress(self, stored: bytes) -> bytes:
-        length = int.from_bytes(stored[1:5], "little")
-        if stored[0] not in (self._header | ZSTD, self._header | LZ4) or not 0 < length <= VALUE_BYTES_MAX:
-            raise ValueError("unknown format")
-        if stored[0] & ZSTD:
-            body = zstd.ZstdDecompressor().decompress(stored[5:], max_length=length + 1)
-        else:
-            body = lz4.block.decompress(stored[5:], uncompressed_size=length)
-        if len(body) != length:
-            raise ValueError("wrong length")
-        return body
+
+def header_of(choice: CodecName | CustomCodec) -> int:
+    if isinstance(choice, str) and choice in HEADERS:
+        return HEADERS[choice]
+    if all(callable(getattr(choice, name, None)) for name in ("encode", "decode")):
+        return CUSTOM_HEADER
+    raise ValueError(f"codec must be one of {', '.join(HEADERS)}, or have `encode` and `decode`, not {choice!r}")
+
+
+def needs_type(choice: CodecName | CustomCodec) -> bool:
+    return choice in ("msgpack", "json")
+
+
+def _decoder(module: Any, value_type: Any) -> Callable[[bytes], Any]:
+    try:
+        decode: Callable[[bytes], Any] = module.Decoder(value_type, dec_hook=_models.from_plain).decode
+    except TypeError:
+        if not _models.has_model(value_type):
+            raise
+        validate = _models.validator(value_type)
+        return lambda body: validate(module.decode(body))
+    return decode
+
+
+def _patch(value: Any, decoded: Any) -> bytes:
+    try:
+        if not (difference := _exact.difference(value, decoded)):
+            return b""
+        patch = msgspec.msgpack.encode(difference)
+        if _exact.difference(value, _exact.apply(msgspec.msgpack.decode(patch), decoded)):
+            raise _exact.Altered("decoding would change it; convert it to plain data")
+    # Comparisons and properties can raise anything.
+    except Exception as error:
+        raise_interruption(error)
+        raise _exact.Altered(f"cannot cache this {type(value).__qualname__}: {error}, {OTHER_CODEC}") from error
+    return patch
 
 
 def codec_of(stored: bytes) -> str:
@@ -116,7 +153,7 @@ def codec_of(stored: bytes) -> str:
 
 
 def _rejection(value: Any, cause: object, advice: str) -> TypeError:
-    return TypeError(f"cannot cache this {type(value).__qualname__}: {cause}; {advice}, or use codec='pickle'")
+    return TypeError(f"cannot cache this {type(value).__qualname__}: {cause}; {advice}, {OTHER_CODEC}")
 
 
 def _check_types(value: Any, decoded: Any, advice: str) -> None:

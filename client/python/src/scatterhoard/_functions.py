@@ -137,7 +137,7 @@ def return_type(function: Callable[..., Any], default: Any) -> Any:
     try:
         return typing.get_type_hints(holder, names, include_extras=True)["return"]
     except NameError as error:
-        raise TypeError(f"cannot evaluate the return annotation of {function!r}: {error}; pass `type=`") from error
+        raise TypeError(f"cannot evaluate the return annotation of {function!r}: {error}") from error
 
 
 def describe(value: Any) -> str:

@@ -9,6 +9,7 @@ A caller completes its own flights before it waits for others, so callers with s
 reloads a value after it has completed the flight with the old one, so no other caller waits for a reload.
 """
 
+import contextlib
 import itertools
 import os
 import threading
@@ -18,19 +19,19 @@ from dataclasses import dataclass, field, replace
 from typing import Any, TypeAlias
 
 from ._clock import monotonic
-from ._cluster import PATIENT_TIMEOUTS, PENDING, STALE_SECONDS, Cluster, log, token_of
-from ._codec import Codec, Unreadable, codec_of
+from ._cluster import PATIENT_TIMEOUTS, PENDING, STALE_SECONDS, Cluster, Leases, log, marker_of, token_of
+from ._codec import Codec, Unreadable
+from ._format import has_stamp
 from ._interruption import interruption, raise_interruption
 from ._near import Bypass, NearCache
-from ._outage import PendingInvalidations
+from ._process import Encoded, Process
 from ._resp import Reply
 from ._runtime import Runtime, Signal
 from ._settings import Lifetime, Settings
-from ._stats import Stats
 from .errors import Error, Overloaded, WrongServer
 
 # Returns the value for each name; None if the source has none.
-Loader: TypeAlias = Callable[[list[bytes]], Awaitable[Mapping[bytes, Any]]]
+Loader: TypeAlias = Callable[[list[bytes]], Awaitable[dict[bytes, Any]]]
 
 # Pauses between lookups while another process loads. `HOARD.WAIT` would block the shared connection.
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.005, 0.05
@@ -41,13 +42,15 @@ WAIT_LEASES_MAX = 2.5
 REFRESHES_MAX = 16
 # Loads of a key inside its own loader. Python would not end a recursion through tasks or threads.
 NESTED_LOADS_MAX = 32
+# The leases of a slot have no room for a longer key.
+KEY_BYTES_MAX = 448 << 10
 
 # True inside a loader that has a permit. Nested loads share it; otherwise they could wait for each other.
 _has_permit = ContextVar("has_permit", default=False)
 
 
 class Flight:
-    __slots__ = ("deadline", "error", "is_hit", "read_at", "signals", "stored")
+    __slots__ = ("deadline", "error", "is_hit", "is_uncached", "read_at", "signals", "stored")
 
     def __init__(self, deadline: float) -> None:
         self.deadline = deadline
@@ -57,6 +60,8 @@ class Flight:
         self.stored: bytes | None = None
         self.error: Exception | None = None
         self.is_hit = False
+        self.is_uncached = False
+        """The result cannot be copied, so each waiting caller loads its own."""
         self.read_at = -1
         """Callers with a lower tick may use `stored`."""
 
@@ -69,6 +74,8 @@ class Call:
     tick: int
     started_at: float
     prefers_stored: bool
+    asked_at: float = 0.0
+    """The start of the last lookup."""
     flights: dict[bytes, Flight] = field(default_factory=dict)
     """Those that it owns and has not completed."""
     held: dict[bytes, bytes] = field(default_factory=dict)
@@ -97,21 +104,13 @@ _outer_loads = ContextVar[tuple[OuterLoad, ...]]("outer_loads", default=())
 class Core:
     """A cache in one process, and for asyncio in one event loop. Keys are names with their prefix."""
 
-    def __init__(
-        self,
-        settings: Settings,
-        runtime: Runtime,
-        near: NearCache,
-        stats: Stats,
-        pending: PendingInvalidations,
-        codec_warning: threading.Lock,
-    ) -> None:
-        self.cluster = Cluster(settings, runtime, near, pending)
-        self.near = self.cluster.near
-        self.stats = stats
-        self.pending = pending
+    def __init__(self, settings: Settings, runtime: Runtime, near: NearCache, process: Process) -> None:
+        self.cluster = Cluster(settings, runtime, near, process.pending)
+        self.near = near
+        self.process = process
+        self.stats = process.stats
+        self.pending = process.pending
         self._settings = settings
-        self._codec_warning = codec_warning
         self.runtime = runtime
         self._lock = threading.Lock()
         self._flights: dict[bytes, Flight] = {}
@@ -147,14 +146,22 @@ class Core:
                 elif reply[0] == b"negative":
                     values[name] = None
             except Unreadable as error:
-                self._log_unreadable(reply[1], error)
+                self.process.log_unreadable(reply[1], codec, error)
         self.stats.cluster_hits += len(values)
         self.stats.misses += len(names) - len(values)
         return values
 
-    async def store(self, values: Mapping[bytes, bytes | None], lifetime: Lifetime) -> None:
-        self._detach(values)
-        await self.cluster.store(values, lifetime)
+    async def store(self, values: Encoded, lifetime: Lifetime) -> None:
+        try:
+            if values.rejected:
+                await self.delete(values.rejected)
+            self._detach(values.stored)
+            await self.cluster.store(values.stored, lifetime)
+        except Error:
+            if values.error is None:
+                raise
+        if values.error is not None:
+            raise values.error
 
     async def delete(self, names: Sequence[bytes]) -> int:
         self._detach(names)
@@ -178,8 +185,8 @@ class Core:
         """Returns a value or None for each of the names, which must differ. With `prefers_stored`, a value that was
         stored during the load replaces the result of the loader."""
         call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored)
-        if _outer_loads.get() and (nested := [name for name in names if self._nesting(name)]):
-            await self._load_nested(call, nested)
+        if alone := [name for name in names if self._is_too_long(name, codec) or self._is_nested(name)]:
+            await self._load_alone(call, alone)
             names = [name for name in names if name not in call.values]
         while names:
             try:
@@ -198,23 +205,47 @@ class Core:
                 for name in list(call.flights):
                     self._land(call, name)
             names = [name for name, flight in joined.items() if not await self._follow(call, name, flight)]
+            if names and (alone := [name for name in names if joined[name].is_uncached]):
+                await self._load_alone(call, alone)
+                names = [name for name in names if name not in call.values]
         return call.values
 
-    def _nesting(self, name: bytes) -> int:
-        """Returns the number of loads of a key that wait for the running code."""
-        pid, databases = os.getpid(), self._settings.databases
-        return sum(name in it.names for it in _outer_loads.get() if it.pid == pid and it.databases & databases)
+    def _is_too_long(self, name: bytes, codec: Codec) -> bool:
+        if len(name) > KEY_BYTES_MAX:
+            self.process.warn_once(
+                (codec.subject, "key"),
+                f"{codec.subject} is not cached: its key is too long, with {len(name)} of at most {KEY_BYTES_MAX} "
+                "bytes; use a hash of a large argument, as with `cached(key=...)`",
+            )
+        return len(name) > KEY_BYTES_MAX
 
-    async def _load_nested(self, call: Call, names: list[bytes]) -> None:
-        """Loads keys that their own loader asks for. Only the outermost load has the lease, and stores its result."""
-        if max(map(self._nesting, names)) > NESTED_LOADS_MAX:
+    def _is_nested(self, name: bytes) -> bool:
+        """Returns true if a load of the key waits for the running code. Only the outermost load has the lease."""
+        if not (loads := _outer_loads.get()):
+            return False
+        pid, databases = os.getpid(), self._settings.databases
+        count = sum(name in it.names for it in loads if it.pid == pid and it.databases & databases)
+        if count > NESTED_LOADS_MAX:
             raise RecursionError(f"a loader of the cache {self._settings.name} keeps asking for its own key")
-        # No other caller can join these.
+        return count > 0
+
+    async def _load_alone(self, call: Call, names: list[bytes]) -> None:
+        """Loads without the cluster, in flights that no other caller can join."""
         call.flights.update({name: Flight(call.started_at) for name in names})
         try:
-            await self._load(call, {}, names)
+            await self._load(call, self._leases(call, {}), names)
         finally:
             call.flights.clear()
+
+    def _leases(self, call: Call, replies: dict[bytes, Reply]) -> Leases:
+        leases = Leases(call.lifetime, call.codec.header, call.asked_at + self._settings.lease)
+        for name, reply in replies.items():
+            if token := token_of(reply):
+                leases.tokens[name] = token
+                stored = reply[1] if reply[0] == b"stale" else marker_of(reply)
+                if stored and has_stamp(stored, call.lifetime.tags):
+                    leases.witnesses[name] = stored
+        return leases
 
     def _detach(self, names: Iterable[bytes]) -> None:
         """Lets later callers start new flights: after a write, they could not use the results of these."""
@@ -259,7 +290,7 @@ class Core:
         try:
             call.values[name] = None if stored is None else call.codec.decode(stored)
         except Unreadable as error:
-            self._log_unreadable(stored or b"", error)
+            self.process.log_unreadable(stored or b"", call.codec, error)
             return False
         if is_hit:
             self.stats.cluster_hits += 1
@@ -267,37 +298,26 @@ class Core:
             self.stats.misses += 1
         return True
 
-    def _log_unreadable(self, stored: bytes, error: Unreadable) -> None:
-        name, own, other = self._settings.name, self._settings.codec, codec_of(stored)
-        if other != own and self._codec_warning.acquire(blocking=False):
-            log.warning(
-                "cache %s: a stored value has the codec %s, but this cache uses %s; such values are misses, and loads "
-                "replace them. Use one codec for each name of a cache",
-                name,
-                other,
-                own,
-            )
-        log.debug("cache %s: a stored value is unreadable: %s", name, error)
-
     async def _fly(self, call: Call) -> None:
         """Completes the flights of a call."""
         pause = POLL_SECONDS_MIN
         while True:
             names, read_at = list(call.flights), next(self._ticks)
+            call.asked_at = monotonic()
             replies = await self.cluster.lookup(names, call.held)
             misses = {}
             stale = {}
             for name, reply in zip(names, replies, strict=True):
                 if not self._land_hit(call, name, reply, read_at):
                     misses[name] = reply
-                elif reply[0] == b"stale" and (token := token_of(reply)):
-                    stale[name] = token
+                elif reply[0] == b"stale" and token_of(reply):
+                    stale[name] = reply
             if stale and self._settings.background_reload:
-                self._start_reload(call, stale)
+                self._start_reload(call, self._leases(call, stale))
             if misses:
                 await self._handle_misses(call, misses)
             if stale and not self._settings.background_reload:
-                await self._reload(call, stale)
+                await self._reload(call, self._leases(call, stale))
             if not call.flights:
                 return
             await self.runtime.sleep(pause)
@@ -315,7 +335,7 @@ class Core:
         return True
 
     async def _handle_misses(self, call: Call, replies: dict[bytes, Reply]) -> None:
-        tokens, unleased, unreadable = {}, [], []
+        granted, unleased, unreadable = {}, [], []
         has_given_up = monotonic() - call.started_at > WAIT_LEASES_MAX * self._settings.lease
         # The lease may belong to the call that this one has interrupted.
         has_given_up |= isinstance(self.near, Bypass)
@@ -324,8 +344,8 @@ class Core:
                 raise reply
             if isinstance(reply, Error) or reply is PENDING:
                 unleased.append(name)
-            elif reply[0] == b"load" and (token := token_of(reply)):
-                tokens[name] = token
+            elif reply[0] == b"load" and token_of(reply):
+                granted[name] = reply
             elif has_given_up:
                 unleased.append(name)
             elif reply[0] in (b"value", b"stale"):
@@ -337,11 +357,11 @@ class Core:
             except Error:
                 unleased += unreadable
         if unleased:
-            await self._load_degraded(call, tokens, unleased)
-        elif tokens:
-            await self._load(call, tokens, list(tokens))
+            await self._load_degraded(call, self._leases(call, granted), unleased)
+        elif granted:
+            await self._load(call, self._leases(call, granted), list(granted))
 
-    async def _load_degraded(self, call: Call, tokens: dict[bytes, bytes], unleased: list[bytes]) -> None:
+    async def _load_degraded(self, call: Call, leases: Leases, unleased: list[bytes]) -> None:
         """Loads values that are not cached, because no invalidation would reach them."""
         needs_permit = not _has_permit.get()
         if needs_permit and not await self._permits.acquire(self._settings.lease):
@@ -353,85 +373,95 @@ class Core:
         restore = _has_permit.set(True)
         try:
             self.stats.degraded_loads += 1
-            await self._load(call, tokens, [*tokens, *unleased])
+            await self._load(call, leases, [*leases.tokens, *unleased])
         finally:
             if needs_permit:
                 self._permits.release()
             _has_permit.reset(restore)
 
-    async def _load(self, call: Call, tokens: dict[bytes, bytes], names: list[bytes]) -> None:
+    async def _load(self, call: Call, leases: Leases, names: list[bytes]) -> None:
         loaded_at = next(self._ticks)
         try:
-            values = await self._run_loader(call, names)
+            self.process.late.watch(leases)
+            stored = await self._run_loader(call, names)
         except BaseException as error:
             self.stats.misses += len(names)
             if isinstance(error, Exception) and interruption(error) is None:
                 for name in names:
                     call.flights[name].error = error
             raise
+        finally:
+            self.process.late.forget(leases)
         filled_at = next(self._ticks)
         # The cluster accepts a fill that a pending invalidation should have voided.
-        covered = {name for name in tokens if self.pending.covering(name)}
-        filled = await self._fill(call, tokens, values)
+        covered = {name for name in leases.tokens if self.pending.covering(name)}
+        filled = await self._fill(call, leases, stored)
         for name in names:
-            if call.prefers_stored and name in tokens and name not in filled:
+            if call.prefers_stored and name in leases.tokens and name not in filled:
                 read_at = next(self._ticks)
                 if self._land_hit(call, name, await self.cluster.peek_briefly(name), read_at):
                     continue
-            if not self._accept(call, name, values[name], is_hit=False):
-                raise TypeError("the result of the loader cannot be decoded after it was encoded")
+            self.stats.misses += 1
             flight = call.flights[name]
-            flight.stored = values[name]
-            flight.read_at = filled_at if name in filled and name not in covered else loaded_at
+            if name in stored:
+                flight.stored = stored[name]
+                flight.read_at = filled_at if name in filled and name not in covered else loaded_at
+            else:
+                flight.is_uncached = True
             self._land(call, name)
 
-    async def _run_loader(self, call: Call, names: list[bytes]) -> Mapping[bytes, bytes | None]:
+    async def _run_loader(self, call: Call, names: list[bytes]) -> dict[bytes, bytes | None]:
+        """Adds the results to the call. Returns the bytes of those that can be cached."""
         self.stats.loads += 1
-        start = monotonic()
         outer = _outer_loads.get()
-        _outer_loads.set((*outer, OuterLoad(os.getpid(), self._settings.databases, call.flights)))
         try:
-            values = {name: call.codec.encode_optional(it) for name, it in (await call.loader(names)).items()}
+            _outer_loads.set((*outer, OuterLoad(os.getpid(), self._settings.databases, call.flights)))
+            values = await call.loader(names)
         except Exception:
             self.stats.load_failures += 1
             raise
         finally:
             _outer_loads.set(outer)
-        if (seconds := monotonic() - start) > self._settings.lease:
-            log.warning("cache %s: a load of %.1f s is not cached; raise `lease`", self._settings.name, seconds)
-        return values
+        stored = self.process.encode_loaded(values, call.codec)
+        call.values.update(values)
+        return stored
 
-    async def _fill(self, call: Call, tokens: dict[bytes, bytes], values: Mapping[bytes, bytes | None]) -> set[bytes]:
-        filled = await self.cluster.fill(tokens, values, call.lifetime)
-        call.hand_over(tokens)
+    async def _fill(self, call: Call, leases: Leases, stored: Mapping[bytes, bytes | None]) -> set[bytes]:
+        is_late = monotonic() > leases.ends_at
+        filled = await self.cluster.fill(leases, stored)
+        call.hand_over(leases.tokens)
+        if is_late and leases.tokens.keys() - filled - leases.witnesses.keys():
+            log.warning("cache %s: a load that outlasted its lease is not cached; raise `lease`", self._settings.name)
         return filled
 
-    async def _reload(self, call: Call, tokens: dict[bytes, bytes]) -> None:
+    async def _reload(self, call: Call, leases: Leases) -> None:
         """Replaces values after their soft deadline, also in the result of the call."""
         try:
-            values = await self._run_loader(call, list(tokens))
+            stored = await self._run_loader(call, list(leases.tokens))
         except Exception as error:
             raise_interruption(error)
             log.warning("cache %s: a reload failed; the old value is served", self._settings.name, exc_info=True)
-            self.runtime.spawn(self._release_after_pause(call.hand_over(tokens)))
+            self.runtime.spawn(self._release_after_pause(call.hand_over(leases.tokens)))
             return
-        await self._fill(call, tokens, values)
-        call.values.update({name: it and call.codec.decode(it) for name, it in values.items()})
+        await self._fill(call, leases, stored)
+        if outdated := [name for name in leases.tokens if name not in stored]:
+            with contextlib.suppress(Error):
+                await self.delete(outdated)
 
     async def _release_after_pause(self, tokens: dict[bytes, bytes]) -> None:
         """Meanwhile the leases keep all processes from calling a failing source again."""
         await self.runtime.sleep(STALE_SECONDS)
         await self.cluster.release(tokens)
 
-    def _start_reload(self, call: Call, tokens: dict[bytes, bytes]) -> None:
+    def _start_reload(self, call: Call, leases: Leases) -> None:
         async def reload() -> None:
             try:
-                await self._reload(replace(call, flights={}, held={}, values={}), tokens)
+                await self._reload(replace(call, flights={}, held={}, values={}), leases)
             finally:
                 self._refreshes.release()
 
-        call.hand_over(tokens)
+        call.hand_over(leases.tokens)
         if not self._refreshes.acquire(blocking=False):
-            self.cluster.release_later(tokens)
+            self.cluster.release_later(leases.tokens)
         elif not self.runtime.spawn_reload(reload()):
             self._refreshes.release()

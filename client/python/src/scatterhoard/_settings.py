@@ -9,7 +9,8 @@ from types import EllipsisType
 from typing import TypeAlias, TypedDict
 
 from ._address import Address
-from ._codec import CodecName
+from ._codec import CodecName, CustomCodec
+from ._format import is_marker, stamped
 
 Seconds: TypeAlias = float | timedelta
 # None: no deadline. `...`: the setting of the cache.
@@ -39,10 +40,10 @@ class Options(TypedDict, total=False):
     """Size of the near cache in each process. Default: 0, no near cache."""
     max_staleness: Seconds
     """Maximum lag of the near cache. Default: 0.2."""
-    codec: CodecName
+    codec: CodecName | CustomCodec
     """Default: "msgpack". With "pickle", whoever can write to the cluster can run code in this process."""
     lease: Seconds
-    """Time for which others wait for a loader. The result of a slower one is not cached. Default: 12."""
+    """Time for which others wait for a loader. Then the next caller loads too. Default: 12."""
     timeout: Seconds
     """Time after which a loader is called without the cluster. Other calls fail after five times as long.
     Default: 1."""
@@ -82,6 +83,7 @@ class Lifetime:
             if self.ttl is not None:
                 arguments += b"PX", milliseconds(self.ttl * factor)
             if self.soft_ttl is not None and (self.ttl is None or self.soft_ttl < self.ttl):
+                arguments[0] = stored if is_marker(stored) else stamped(stored, self.tags)
                 arguments += b"SOFT", milliseconds(self.soft_ttl * factor)
         if self.tags:
             arguments += b"TAGS", b"%d" % len(self.tags), *self.tags

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from typing import Any, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, overload
 
 from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, load_many, load_one
-from ._codec import Codec
+from ._codec import Codec, CodecName, CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
 from ._loading import Core
@@ -113,6 +113,7 @@ class AsyncCache(BaseCache[V]):
         key: Callable[..., object] | None = None,
         name: str | None = None,
         type: Any = None,
+        codec: CodecName | CustomCodec | None = None,
     ) -> Callable[[Callable[P, Awaitable[R]]], CachedFunction[P, Async[R], Async[bool]]]: ...
 
     def cached(
@@ -126,18 +127,21 @@ class AsyncCache(BaseCache[V]):
         key: Callable[..., object] | None = None,
         name: str | None = None,
         type: Any = None,
+        codec: CodecName | CustomCodec | None = None,
     ) -> Any:
         def decorate(function: Callable[P, Awaitable[R]]) -> CachedFunction[P, Async[R], Async[bool]]:
             if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
                 raise TypeError(f"{function!r} is not async; use Cache")
             decoration = Decoration(
-                self, function, name=name, key=key, value_type=type, ttl=ttl, soft_ttl=soft_ttl, tags=tags
+                self, function, name=name, key=key, value_type=type, codec=codec, ttl=ttl, soft_ttl=soft_ttl, tags=tags
             )
             name_of = decoration.keys.name
 
             @functools.wraps(function)
             async def call(*args: Any, **kwargs: Any) -> Any:
                 name, codec = name_of(args, kwargs), decoration.codec or decoration.create_codec()
+                if codec is None:
+                    return await function(*args, **kwargs)
                 value = self._get_near(name, codec)
                 if value is ...:
                     load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
@@ -155,7 +159,7 @@ class AsyncCache(BaseCache[V]):
     async def aclose(self) -> None:
         """Like `Cache.close`, for the running event loop. Waits for cancelled writes."""
         self._last = None
-        if core := self._process().cores.pop(asyncio.get_running_loop(), None):
+        if core := self._state().cores.pop(asyncio.get_running_loop(), None):
             await core.close()
 
     async def __aenter__(self) -> Self:
@@ -169,13 +173,13 @@ class AsyncCache(BaseCache[V]):
         return (last[1] if last and last[0] is asyncio.get_running_loop() else self._core()).get_near(name, codec)
 
     def _core(self) -> Core:
-        process, loop = self._process(), asyncio.get_running_loop()
-        core = process.cores.get(loop)
+        cores, loop = self._state().cores, asyncio.get_running_loop()
+        core = cores.get(loop)
         if core is None:
-            for other in list(process.cores):
+            for other in list(cores):
                 if other.is_closed():
-                    process.cores.pop(other, None)
-            core = self._add_core(process, Tasks(), self._new_near(process))
+                    cores.pop(other, None)
+            core = self._add_core(Tasks())
         self._last = loop, core
         return core
 

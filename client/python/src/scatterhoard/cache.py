@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
 from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, load_many, load_one
+from ._codec import CodecName, CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
 from ._loading import Core
@@ -61,7 +62,8 @@ class Cache(BaseCache[V]):
         Of all concurrent callers in all processes, one calls its loader. An exception reaches the callers in this
         process, and is not stored. None is stored for `not_found_ttl`. If the cluster is unavailable, the result is
         not stored, and `Overloaded` is raised if too many loaders are running. If a loader asks for its own key, the
-        inner loader runs at once, and its result is not stored.
+        inner loader runs at once, and its result is not stored. A result that the codec cannot restore is returned,
+        with a warning in the log.
         """
         name = self._prefix + encode_key(key)
         value: R = self._last_core.get_near(name, self._codec)
@@ -89,7 +91,8 @@ class Cache(BaseCache[V]):
 
     def set(self, key: Key, value: V | None, *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()) -> None:
         """Stores a value. After a change of the source use `delete`: two writers could reach the source and the
-        cache in different orders. Raises `NotDone` or `InDoubt` if the cluster is unavailable."""
+        cache in different orders. Raises `NotDone` or `InDoubt` if the cluster is unavailable. If the value
+        cannot be stored, the old one is removed."""
         self.set_many({key: value}, ttl=ttl, soft_ttl=soft_ttl, tags=tags)
 
     def set_many(self, values: Mapping[K, V | None], *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()) -> None:
@@ -129,6 +132,7 @@ class Cache(BaseCache[V]):
         key: Callable[..., object] | None = None,
         name: str | None = None,
         type: Any = None,
+        codec: CodecName | CustomCodec | None = None,
     ) -> Callable[[Callable[P, R]], CachedFunction[P, R, bool]]: ...
 
     def cached(
@@ -142,24 +146,28 @@ class Cache(BaseCache[V]):
         key: Callable[..., object] | None = None,
         name: str | None = None,
         type: Any = None,
+        codec: CodecName | CustomCodec | None = None,
     ) -> Any:
         """Decorates a function with `get_or_load`.
 
         `key` and `tags` may be functions of the same arguments; the result of `key` replaces the arguments in the key.
-        `name` replaces the module and name of the function there. `type` replaces its return annotation.
+        `name` replaces the module and name of the function there. `type` replaces its return annotation, and
+        `codec` that of the cache.
         """
 
         def decorate(function: Callable[P, R]) -> CachedFunction[P, R, bool]:
             if inspect.iscoroutinefunction(function):
                 raise TypeError(f"{function!r} is async; use AsyncCache")
             decoration = Decoration(
-                self, function, name=name, key=key, value_type=type, ttl=ttl, soft_ttl=soft_ttl, tags=tags
+                self, function, name=name, key=key, value_type=type, codec=codec, ttl=ttl, soft_ttl=soft_ttl, tags=tags
             )
             name_of = decoration.keys.name
 
             @functools.wraps(function)
             def call(*args: Any, **kwargs: Any) -> Any:
                 name, codec = name_of(args, kwargs), decoration.codec or decoration.create_codec()
+                if codec is None:
+                    return function(*args, **kwargs)
                 value = self._last_core.get_near(name, codec)
                 if value is ...:
                     load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
@@ -177,7 +185,7 @@ class Cache(BaseCache[V]):
     def close(self) -> None:
         """Closes the connection, unless other caches use it; a later call opens another. Raises `InDoubt` if
         invalidations remain unconfirmed."""
-        cores = self._process().cores
+        cores = self._state().cores
         with contextlib.ExitStack() as closing:
             # A signal handler leaves the core of the interrupted call open.
             for level in [it for it in list(cores) if it >= depth.get()]:
@@ -192,8 +200,8 @@ class Cache(BaseCache[V]):
 
     def _core(self) -> Core:
         """Near hits skip this, and use `_last_core`: a proof that a child has inherited is valid until it expires."""
-        process = self._process()
-        core = self._last_core = process.cores.get(0) or self._add_core(process, Threads(), self._new_near(process))
+        cores = self._state().cores
+        core = self._last_core = cores.get(0) or self._add_core(Threads())
         if level := depth.get():
-            return process.cores.get(level) or self._add_core(process, Threads(level), Bypass(core.near))
+            return cores.get(level) or self._add_core(Threads(level), Bypass(core.near))
         return core

@@ -96,12 +96,12 @@ class ScatterhoardCache(BaseCache):
         self.set_many({key: value}, timeout, version)
 
     def set_many(self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> list[Any]:
-        values = {self._name(key, version): self._codec.encode(value) for key, value in data.items()}
+        values = {self._name(key, version): value for key, value in data.items()}
         lifetime = self._lifetime(timeout)
         if lifetime is None:
             run(self._core.delete(list(values)))
         else:
-            run(self._core.store(values, lifetime))
+            run(self._core.store(self._core.process.encode_written(values, self._codec), lifetime))
         return []
 
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:

@@ -1,0 +1,59 @@
+"""The hooks of msgspec for pydantic models, and for the dicts of `collections`.
+
+pydantic is never imported here: a program that has a model has imported it.
+"""
+
+import functools
+import inspect
+import json
+import sys
+import typing
+from collections import Counter, OrderedDict
+from collections.abc import Callable
+from types import GenericAlias
+from typing import Any
+
+import msgspec
+
+
+def is_model(kind: Any) -> bool:
+    base = getattr(sys.modules.get("pydantic.main"), "BaseModel", None)
+    return hasattr(base, "model_dump") and base in getattr(kind, "__mro__", ())
+
+
+def has_model(annotation: Any) -> bool:
+    return is_model(annotation) or any(map(has_model, typing.get_args(annotation)))
+
+
+def to_plain(value: Any) -> Any:
+    if not is_model(type(value)):
+        raise TypeError(f"objects of type {type(value).__qualname__} are not supported")
+    return value.model_dump(mode="json", by_alias=not _name_options(), round_trip=True, warnings=False)
+
+
+def from_plain(kind: Any, plain: Any) -> Any:
+    """msgspec checks the type of the result."""
+    if is_model(kind):
+        return _validate(kind.model_validate_json, plain)
+    origin = typing.get_origin(kind) or kind
+    if origin in (Counter, OrderedDict):
+        as_dict = GenericAlias(dict, (*typing.get_args(kind), Any, Any)[:2])
+        return origin(msgspec.convert(plain, as_dict, str_keys=True, dec_hook=from_plain))
+    return plain
+
+
+def validator(annotation: Any) -> Callable[[Any], Any]:
+    """For unions of models, which msgspec rejects."""
+    return functools.partial(_validate, sys.modules["pydantic"].TypeAdapter(annotation).validate_json)
+
+
+def _validate(validate_json: Callable[..., Any], plain: Any) -> Any:
+    """Strict models accept the text of a date only in JSON."""
+    return validate_json(json.dumps(plain, default=msgspec.to_builtins), **_name_options())
+
+
+@functools.cache
+def _name_options() -> dict[str, bool]:
+    """Names are better than aliases, which may differ between input and output. They need pydantic 2.11."""
+    parameters = inspect.signature(sys.modules["pydantic"].BaseModel.model_validate_json).parameters
+    return {"by_name": True, "by_alias": False} if "by_name" in parameters else {}

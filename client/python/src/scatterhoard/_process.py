@@ -1,0 +1,76 @@
+"""The state of a cache that all threads and event loops of a process share."""
+
+from collections.abc import Hashable, Mapping
+from typing import Any, NamedTuple
+
+from ._cluster import log
+from ._codec import OTHER_CODEC, Codec, Unreadable, codec_of
+from ._exact import Altered
+from ._interruption import raise_interruption
+from ._late import LateLoads
+from ._outage import PendingInvalidations
+from ._settings import Settings
+from ._stats import Stats
+
+# Beyond this, warnings are repeated. Programs can create any number of types.
+WARNINGS_COUNT_MAX = 1000
+
+
+class Encoded(NamedTuple):
+    stored: dict[bytes, bytes | None]
+    rejected: list[bytes]
+    error: Exception | None
+    """For the caller of a write, after the old values of the rejected keys are removed."""
+
+
+class Process:
+    def __init__(self, settings: Settings) -> None:
+        self.stats = Stats()
+        self.pending = PendingInvalidations(settings.pending_max, settings.databases)
+        self.late = LateLoads(settings)
+        self._name = settings.name
+        self._warned: set[Hashable] = set()
+
+    def warn_once(self, topic: Hashable, message: str) -> None:
+        if topic not in self._warned:
+            if len(self._warned) < WARNINGS_COUNT_MAX:
+                self._warned.add(topic)
+            log.warning("cache %s: %s", self._name, message)
+
+    def encode_written(self, values: Mapping[bytes, Any], codec: Codec) -> Encoded:
+        stored, failure = {}, None
+        for name, value in values.items():
+            try:
+                stored[name] = codec.encode_optional(value)
+            except Altered as error:
+                self._warn_of_value(value, codec, error)
+            except Exception as error:
+                raise_interruption(error)
+                failure = error
+        return Encoded(stored, [name for name in values if name not in stored], failure)
+
+    def encode_loaded(self, values: dict[bytes, Any], codec: Codec) -> dict[bytes, bytes | None]:
+        """Returns the values that can be cached, and replaces them in `values` by the objects that readers get."""
+        encoded = {}
+        for name, value in values.items():
+            try:
+                stored = codec.encode_optional(value)
+                values[name], encoded[name] = None if stored is None else codec.decode(stored), stored
+            except Exception as error:
+                raise_interruption(error)
+                self._warn_of_value(value, codec, error)
+        return encoded
+
+    def log_unreadable(self, stored: bytes, codec: Codec, error: Unreadable) -> None:
+        own, other = codec_of(bytes([codec.header])), codec_of(stored)
+        if other != own:
+            self.warn_once(
+                "codec",
+                f"a stored value has the codec {other}, but this cache uses {own}; such values are misses, and loads "
+                "replace them. Use one codec for each name of a cache",
+            )
+        log.debug("cache %s: a stored value is unreadable: %s", self._name, error)
+
+    def _warn_of_value(self, value: Any, codec: Codec, error: Exception) -> None:
+        advice = "" if str(error).endswith(OTHER_CODEC) else "; change the value, or use your own codec"
+        self.warn_once((codec.subject, type(value).__name__), f"{codec.subject} is not cached: {error}{advice}")
