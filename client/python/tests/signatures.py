@@ -44,6 +44,7 @@ async def use() -> None:
     assert_type(await title.invalidate(1), bool)
     assert_type(Shop().count(1), int)
     assert_type(Shop.count.invalidate(Shop(), 1), bool)
+    assert_type(Shop().count.invalidate(1), bool)
     assert_type(untyped.get(1), Any | None)
     assert_type(names.get_many([1]), dict[int, str])
     assert_type(names.get_or_load(1, lambda: "Ada"), str)

@@ -14,14 +14,16 @@ from decimal import Decimal
 from typing import TYPE_CHECKING
 from uuid import UUID
 
+import pydantic
 import pytest
 from conftest import PATIENT
 from django.utils.safestring import SafeString
+from freezegun import freeze_time
 from loads import near_hit
 from servers import PATIENCE, until
 
 from scatterhoard import AsyncCache, Cache
-from scatterhoard._functions import FunctionKeys
+from scatterhoard._functions import FunctionKeys, describe
 
 if TYPE_CHECKING:
     from fractions import Fraction
@@ -307,3 +309,24 @@ def test_a_cached_function_can_be_recursive_and_raise_stop_iteration(cache, node
     assert count(150) == asyncio.run(async_count(150)) == 150
     with pytest.raises(StopIteration):
         cache.get_or_load(1, iter(()).__next__)
+
+
+def test_subclasses_of_uuids_and_dates_have_the_keys_of_the_standard_ones():
+    for kind, *args in (UUID, "0" * 32), (date, 2031, 3, 1), (datetime, 2031, 3, 1, 7, 0, 0, 0, UTC):
+        assert describe(type("Other", (kind,), {})(*args)) == describe(kind(*args))
+    moment = datetime(2030, 1, 1)
+    with freeze_time(moment):
+        frozen = {describe(datetime.now()), describe(moment)}
+    assert frozen == {describe(moment)}
+
+
+def test_models_that_a_function_can_tell_apart_have_different_keys():
+    class Filter(pydantic.BaseModel, extra="allow"):
+        page: int = pydantic.Field(1, exclude=True)
+        site: pydantic.HttpUrl | None = None
+        _user: int = 0
+
+    private = Filter()
+    private._user = 1
+    models = [Filter(), Filter(page=1), Filter(page=2), Filter(other=1), Filter(site="http://a.example"), private]
+    assert len({describe(it) for model in models for it in (model, model.model_copy(deep=True))}) == len(models)

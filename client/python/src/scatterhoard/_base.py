@@ -11,6 +11,7 @@ from ._functions import FunctionKeys, FunctionNames, return_type
 from ._interruption import raise_interruption
 from ._keys import Key, encode_key
 from ._loading import Core, Loader
+from ._methods import Invalidation, Method
 from ._near import NearCache
 from ._process import Encoded, Process
 from ._runtime import LoaderCall, Runtime, process_identity
@@ -143,6 +144,12 @@ class Decoration:
             message = f"{self._subject} is not cached: {error}; pass another `type=`, {OTHER_CODEC}"
             self._cache._state().process.warn_once(self._subject, message)
         return self.codec
+
+    def complete(self, call: Callable[..., Any], delete: Callable[[list[bytes]], Any]) -> Any:
+        """Adds `invalidate` to the wrapper of the function."""
+        invalidation = Invalidation(self._function, self.keys, delete)
+        call.__dict__["invalidate"] = invalidation.function()
+        return Method(call, invalidation) if invalidation.is_method else call
 
     def loader(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Loader:
         if self._copies_arguments:

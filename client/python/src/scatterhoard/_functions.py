@@ -19,12 +19,28 @@ from typing import Any, Concatenate, ParamSpec, Protocol, Self, TypeVar, overloa
 from uuid import UUID
 
 from ._keys import encode_key, escape
+from ._models import is_model
 
 P = ParamSpec("P")
 Q = ParamSpec("Q")
 S = TypeVar("S")
 R_co = TypeVar("R_co", covariant=True)
 I_co = TypeVar("I_co", covariant=True)
+
+# A `datetime` is also a `date`.
+MOMENTS = datetime, date, time
+
+
+class CachedMethod(Protocol[P, R_co, I_co]):
+    """A cached function that is bound to an object."""
+
+    __name__: str
+    __qualname__: str
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
+
+    def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> I_co:
+        """Removes the result for this object and these arguments."""
 
 
 class CachedFunction(Protocol[P, R_co, I_co]):
@@ -35,7 +51,7 @@ class CachedFunction(Protocol[P, R_co, I_co]):
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> I_co:
-        """Removes the result for these arguments, like `Cache.delete`. Those of a method include `self`."""
+        """Removes the result for these arguments, like `Cache.delete`. Through a class, they include `self`."""
 
     @overload
     def __get__(self, instance: None, owner: type, /) -> Self: ...
@@ -43,7 +59,7 @@ class CachedFunction(Protocol[P, R_co, I_co]):
     @overload
     def __get__(
         self: "CachedFunction[Concatenate[S, Q], R_co, I_co]", instance: S, owner: type, /
-    ) -> Callable[Q, R_co]: ...
+    ) -> CachedMethod[Q, R_co, I_co]: ...
 
 
 class FunctionKeys:
@@ -66,6 +82,13 @@ class FunctionKeys:
                 args = self._arguments(args, kwargs)
             text = describe(args[0]) if len(args) == 1 else ":".join(map(describe, args))
         return self._prefix + text.encode("utf-8", "surrogatepass")
+
+    def accepts(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
+        try:
+            self._signature.bind(*args, **kwargs)
+        except TypeError:
+            return False
+        return True
 
     def apply(self, other: Callable[..., S], args: tuple[Any, ...], kwargs: dict[str, Any]) -> S:
         """Calls another function with the same arguments: with defaults, and by position where possible."""
@@ -154,8 +177,8 @@ def describe(value: Any) -> str:
         return f"{_module_of(kind)}.{kind.__qualname__}({describe(str.__str__(value))})"
     if value is None or kind in (bool, float, bytes, Decimal, UUID, timedelta):
         return repr(value)
-    if kind in (date, datetime, time):
-        return f"{kind.__name__}({value.isoformat()},{describe(getattr(getattr(value, 'tzinfo', None), 'key', ''))})"
+    if kind in MOMENTS:
+        return _describe_moment(kind, value)
     if isinstance(value, PurePath):
         return f"path({describe(str(value))})"
     if kind in (tuple, list):
@@ -167,13 +190,38 @@ def describe(value: Any) -> str:
     if isinstance(value, tuple) and hasattr(value, "_fields"):
         fields = value._fields
     elif (fields := _fields_of(kind)) is None:
-        raise TypeError(
-            f"an argument of type {kind.__qualname__} has no stable key; pass its id instead, or select the arguments "
-            "with `cached(key=...)`"
-        )
+        return _describe_foreign(value)
     # With the names, because factories give classes with different fields the same name.
     parts = [f"{name}={describe(getattr(value, name))}" for name in fields]
     return f"{_module_of(kind)}.{kind.__qualname__}({','.join(parts)})"
+
+
+def _describe_moment(kind: Any, value: Any) -> str:
+    # pandas has more digits.
+    nanoseconds = f"+{value.nanosecond}ns" if getattr(value, "nanosecond", 0) else ""
+    zone = getattr(getattr(value, "tzinfo", None), "key", "")
+    return f"{kind.__name__}({kind.isoformat(value)}{nanoseconds},{describe(zone)})"
+
+
+def _describe_foreign(value: Any) -> str:
+    """For the types of other libraries. Their UUIDs and dates have the keys of the equal standard ones."""
+    kind = type(value)
+    if isinstance(value, UUID):
+        return repr(UUID(int=value.int))
+    if base := next((it for it in MOMENTS if isinstance(value, it)), None):
+        return _describe_moment(base, value)
+    if is_model(kind):
+        # A function can tell an unset field from one that was set to its default.
+        fields = {name: getattr(value, name) for name in kind.model_fields}
+        state = fields, fields.keys() - value.model_fields_set, value.model_extra, value.__pydantic_private__
+        return f"{_module_of(kind)}.{kind.__qualname__}({','.join(map(describe, state))})"
+    # The usual fields of models: addresses and URLs.
+    if kind.__module__ == "ipaddress" or (kind.__module__.startswith("pydantic") and hasattr(kind, "unicode_string")):
+        return f"{kind.__qualname__}({describe(str(value))})"
+    raise TypeError(
+        f"an argument of type {kind.__qualname__} has no stable key; pass its id instead, or select the arguments "
+        "with `cached(key=...)`"
+    )
 
 
 @functools.lru_cache

@@ -148,11 +148,7 @@ class AsyncCache(BaseCache[V]):
                     return (await run(self._core().get_or_load([name], load, codec, lifetime)))[name]
                 return value
 
-            async def invalidate(*args: Any, **kwargs: Any) -> bool:
-                return await self._shield(self._core().delete([name_of(args, kwargs)])) > 0
-
-            call.__dict__["invalidate"] = invalidate
-            return cast("CachedFunction[P, Async[R], Async[bool]]", call)
+            return cast("CachedFunction[P, Async[R], Async[bool]]", decoration.complete(call, self._delete))
 
         return decorate_now_or_later(decorate, function)
 
@@ -185,3 +181,6 @@ class AsyncCache(BaseCache[V]):
 
     def _shield(self, work: Async[R]) -> Async[R]:
         return self._core().runtime.shield(work)
+
+    async def _delete(self, names: list[bytes]) -> bool:
+        return await self._shield(self._core().delete(names)) > 0

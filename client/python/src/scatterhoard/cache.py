@@ -174,11 +174,7 @@ class Cache(BaseCache[V]):
                     return (run(self._core().get_or_load([name], load, codec, lifetime)))[name]
                 return value
 
-            def invalidate(*args: Any, **kwargs: Any) -> bool:
-                return run(self._core().delete([name_of(args, kwargs)])) > 0
-
-            call.__dict__["invalidate"] = invalidate
-            return cast("CachedFunction[P, R, bool]", call)
+            return cast("CachedFunction[P, R, bool]", decoration.complete(call, self._delete))
 
         return decorate_now_or_later(decorate, function)
 
@@ -205,3 +201,6 @@ class Cache(BaseCache[V]):
         if level := depth.get():
             return cores.get(level) or self._add_core(Threads(level), Bypass(core.near))
         return core
+
+    def _delete(self, names: list[bytes]) -> bool:
+        return run(self._core().delete(names)) > 0

@@ -1,0 +1,114 @@
+"""Cached methods."""
+
+import asyncio
+import copy
+import functools
+import inspect
+import pickle
+import typing
+import weakref
+from dataclasses import dataclass
+from unittest import mock
+
+import pydantic
+import pytest
+from conftest import PATIENT
+
+from scatterhoard import AsyncCache, Cache
+
+
+def logged(function):
+    return functools.wraps(function)(lambda *args, **kwargs: function(*args, **kwargs))
+
+
+@pytest.fixture
+def shop(cache):
+    @dataclass
+    class Shop:
+        id: int
+
+        @cache.cached
+        def whole(self, currency="EUR"):
+            return currency
+
+        @cache.cached(key=lambda self, *currencies: currencies)
+        def variadic(self, *currencies):
+            return "any"
+
+        @cache.cached(key=lambda self, currency: currency)
+        def selected(self, currency="EUR"):
+            return currency
+
+        @logged
+        @cache.cached(key=lambda self, currency: currency)
+        def wrapped(self, currency="EUR"):
+            return currency
+
+        @logged
+        @cache.cached
+        def wrapped_whole(self, currency="EUR"):
+            return currency
+
+        @classmethod
+        @cache.cached(key=lambda cls, currency: currency)
+        def of_class(cls, currency="EUR"):
+            return currency
+
+        @staticmethod
+        @cache.cached
+        def static(currency="EUR"):
+            return currency
+
+    return Shop(1)
+
+
+@pytest.mark.parametrize("method", ["whole", "variadic", "selected", "wrapped", "of_class", "static"])
+def test_invalidate_takes_the_arguments_of_the_call_with_or_without_the_object(shop, cache, method):
+    bound, first = getattr(shop, method), {"of_class": [type(shop)], "static": []}.get(method, [shop])
+    for args in (), ("USD",):
+        for invalidate in bound.invalidate, functools.partial(bound.invalidate, *first):
+            assert bound(*args) and bound("JPY") and invalidate(*args)
+            loads = cache.stats().loads
+            assert bound(*args) and bound("JPY") and cache.stats().loads == loads + 1
+
+
+def test_an_argument_may_be_another_object_of_the_class(shop, cache):
+    other = type(shop)(2)
+    assert shop.variadic(other) and shop.variadic.invalidate(other)
+    assert shop.whole("USD") and not other.whole.invalidate("USD") and shop.whole.invalidate(currency="USD")
+
+
+def test_an_object_that_another_decorator_hides_is_demanded(shop):
+    shop.wrapped_whole("USD")
+    with pytest.raises(TypeError, match="pass the object first"):
+        shop.wrapped_whole.invalidate("USD")
+    assert shop.wrapped_whole.invalidate(shop, "USD")
+
+
+def test_an_async_method_is_invalidated_through_its_instance(node, name):
+    class Shop(pydantic.BaseModel):
+        @AsyncCache(node.url(), name, **PATIENT).cached
+        async def price(self, currency="EUR"):
+            return currency
+
+    assert all(map(inspect.iscoroutinefunction, (Shop.price, Shop().price, Shop().price.invalidate)))
+    assert asyncio.run(Shop().price("USD")) and asyncio.run(Shop().price.invalidate("USD"))
+
+
+class Catalog:
+    @Cache("localhost", "unused").cached
+    def price(self, currency: "str") -> int:
+        """Text."""
+
+    price.label = "Price"
+
+
+def test_frameworks_see_an_ordinary_method():
+    catalog = Catalog()
+    bound = catalog.price
+    assert inspect.ismethod(bound) and inspect.isfunction(Catalog.price) and bound.__self__ is catalog
+    assert (bound.__name__, bound.__doc__, bound.__module__, bound.label) == ("price", "Text.", __name__, "Price")
+    assert typing.get_type_hints(bound) == {"currency": str, "return": int}
+    assert {bound, catalog.price, weakref.WeakMethod(bound)(), copy.copy(bound)} == {bound} != {Catalog().price}
+    assert pickle.loads(pickle.dumps(Catalog.price)) is copy.deepcopy(Catalog.price) is Catalog.price
+    mock.create_autospec(Catalog)().price("USD")
