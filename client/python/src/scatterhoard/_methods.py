@@ -30,7 +30,7 @@ class Invalidation:
         self._needs_object = is_in_class and self._first in ("self", "cls")
 
     def function(self, *instance: object) -> Callable[..., Any]:
-        names = functools.partial(self._bound_names, *instance) if instance else self._names
+        names = functools.partial(self._bound_names, instance[0]) if instance else self._names
 
         def invalidate(*args: Any, **kwargs: Any) -> Any:
             return self._delete(names(args, kwargs))
@@ -101,8 +101,8 @@ class Method:
 class BoundMethod:
     __slots__ = ("__func__", "__self__", "__weakref__")
     __class__ = MethodType  # type: ignore[assignment]
-    __doc__ = property(lambda self: self.__func__.__doc__)  # type: ignore[assignment]
-    __module__ = property(lambda self: self.__func__.__module__)  # type: ignore[assignment]
+    __doc__ = property(lambda self: self.__func__.__doc__)
+    __module__ = property(lambda self: self.__func__.__module__)
 
     def __init__(self, method: Method, instance: object) -> None:
         self.__func__ = method
