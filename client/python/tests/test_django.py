@@ -1,22 +1,29 @@
 """The backend for Django. `django_suite.py` runs Django's own tests."""
 
 import asyncio
+import time
+from datetime import timedelta
+from types import SimpleNamespace
 
 import pytest
 from conftest import PATIENT
 from django.core.exceptions import ImproperlyConfigured
 from loads import in_thread, near_hit, never
+from redis.exceptions import LockError, LockNotOwnedError
 from servers import PATIENCE, until
 from test_servers import RULES
 
+from scatterhoard import NotDone, Unavailable
 from scatterhoard.django import ScatterhoardCache
 
 
 @pytest.fixture(params=[0, 1], ids=["sharded", "unsharded"])
 def backend(request, node, name):
-    def backend(**options):
+    def backend(prefix="", **options):
         options = {"name": name, "near_bytes": 1 << 20, "MAX_ENTRIES": 9, **PATIENT, **options}
-        return ScatterhoardCache(f"{node.url(request.param)}, {node.url(request.param)}", {"OPTIONS": options})
+        return ScatterhoardCache(
+            f"{node.url(request.param)}, {node.url(request.param)}", {"KEY_PREFIX": prefix, "OPTIONS": options}
+        )
 
     return backend
 
@@ -85,9 +92,116 @@ def test_a_user_needs_only_the_documented_rules(node, client, name):
     client.execute_command("ACL", "SETUSER", name, "on", ">pass", f"~{name}:*", *rules.split())
     cache = ScatterhoardCache(f"redis://{name}:pass@127.0.0.1:{node.port}", {"OPTIONS": {"name": name, **PATIENT}})
     assert [cache.add("a", 1), cache.touch("a", None), cache.touch("a"), cache.incr("a")] == [True, True, True, 2]
+    with cache.lock("lock", timeout=600) as lock:
+        assert lock.owned() and lock.reacquire() and cache.ttl("a") and cache.delete_pattern("b*") == 0
+        client.execute_command("ACL", "SETUSER", name, "+scan", "+getrange", "+pttl")
+        assert (lock.extend(1), cache.keys("?"), cache.delete_pattern("?")) == (True, ["a"], 1)
     cache.clear()
 
 
 def test_an_unknown_option_is_named(backend):
     with pytest.raises(ImproperlyConfigured, match="CLIENT_CLASS; there are name, soft_ttl,"):
         backend(CLIENT_CLASS="x")
+
+
+def test_times_to_live_are_read_and_changed(backend):
+    cache = backend()
+    cache.set("key", 1, 1000)
+    assert 800 < cache.ttl("key") <= 1000
+    assert [cache.persist("key"), cache.persist("key"), cache.ttl("key")] == [True, False, None]
+    assert [cache.ttl("missing"), cache.persist("missing"), cache.expire("missing", 9)] == [0, False, False]
+    assert cache.expire("key", timedelta(seconds=500)) and 300 < cache.ttl("key") <= 500
+    assert cache.pexpire("key", 300_000) and 100_000 < cache.pttl("key") <= 300_000
+    assert cache.expire_at("key", int(time.time()) - 1) and "key" not in cache
+
+
+def test_a_lock_has_one_owner(backend):
+    cache = backend()
+    other = cache.lock("job", blocking_timeout=0.02, sleep=0.01)
+    with cache.lock("job", timeout=1000) as lock:
+        assert (other.acquire(), other.locked(), other.owned(), lock.owned()) == (False, True, False, True)
+        assert lock.extend(1000) and cache.ttl("job") > 1000 and lock.reacquire() and cache.ttl("job") <= 1000
+        for call in other.__enter__, other.release, in_thread(lock.release).result:
+            with pytest.raises(LockError):
+                call()
+    with pytest.raises(LockNotOwnedError), cache.lock("job", timeout=0.01):
+        assert other.acquire(blocking_timeout=PATIENCE)
+    assert other.owned()
+
+
+@pytest.mark.parametrize(
+    ("pattern", "found"),
+    [
+        ("*", "a* a:1 ab b:1"),
+        ("a*", "a* a:1 ab"),
+        ("*:1", "a:1 b:1"),
+        ("[^b-c]?", "a* ab"),
+        (r"a\**", "a*"),
+        ("[]", ""),
+    ],
+)
+def test_patterns_stay_within_the_name_the_prefix_and_the_version(backend, name, pattern, found):
+    values = dict.fromkeys(["a*", "a:1", "ab", "b:1"], 1)
+    cache, *others = backend("p*", name=f"{name}?"), backend("px", name=f"{name}?"), backend("p*", name=f"{name}x")
+    for it in cache, *others:
+        it.set_many(values)
+    cache.set_many(values, version=2)
+    near_hit(cache, lambda: cache.get_many(values))
+    assert (sorted(cache.keys(pattern)), cache.delete_pattern(pattern)) == (found.split(), len(found.split()))
+    assert cache.get_many(values).keys() == values.keys() - found.split()
+    assert [cache.get_many(values, version=2), *(it.get_many(values) for it in others)] == [values] * 3
+
+
+def test_a_pattern_covers_many_keys_and_running_loads(backend):
+    cache, other = backend(), backend(lease=100)
+    cache.set_many({f"{number}x": 1 for number in range(1200)})
+    assert len(cache.keys("*x")) == cache.delete_pattern("*x") == 1200
+    cache.get_or_set("own", lambda: cache.delete_pattern("*n"))
+    cache.get_or_set("other", lambda: other.delete_pattern("ot*"))
+    assert cache.keys("*") == []
+
+
+def test_a_key_with_a_late_load_is_missing(backend):
+    cache = backend(lease=0.3)
+
+    def load():
+        time.sleep(0.3)
+        seen = ["key" in cache, cache.ttl("key"), cache.touch("key"), cache.persist("key"), cache.keys("*")]
+        with pytest.raises(ValueError, match="not found"):
+            cache.incr("key")
+        assert not any(seen) and cache.add("key", "added")
+
+    assert cache.get_or_set("key", load) == "added"
+
+
+def test_ignored_errors_grant_nothing_and_lose_no_invalidation(relay, node, name):
+    options = {"name": name, "pending_invalidations_max": 8, **PATIENT}
+    cache = ScatterhoardCache(relay.url, {"OPTIONS": options | {"IGNORE_EXCEPTIONS": True}})
+    cache.set_many(dict.fromkeys(["deleted", "matched", "prefixed", "replaced", "kept"], "old"))
+    relay.close()
+    # With retries, it would take five times the patience.
+    with pytest.raises(NotDone):
+        in_thread(ScatterhoardCache(relay.url, {"OPTIONS": options}).get, "kept").result(PATIENCE)
+    written = dict.fromkeys(["replaced", *"abcdefghij"], "new")
+    assert (cache.get("kept", 7), cache.get_or_set("kept", 8), cache.set_many(written)) == (7, 8, list(written))
+    assert not any(
+        [cache.add("z", 1), cache.incr("z"), cache.touch("z"), cache.ttl("z"), cache.keys("*"), "z" in cache]
+    )
+    assert not any([cache.delete("deleted"), cache.delete_pattern("*tch*"), cache.delete_pattern("pre*")])
+    with pytest.raises(Unavailable):
+        cache.lock("job").acquire()
+    relay.open()
+    assert cache.get("matched") is None
+    until(lambda: not cache.stats().pending_invalidations)
+    assert ScatterhoardCache(node.url(), {"OPTIONS": options}).keys("*") == ["kept"]
+
+
+def test_a_near_cache_for_sessions_or_cachalot_causes_a_warning(name, caplog, monkeypatch):
+    caches = {alias: {"OPTIONS": {"name": name + alias, "near_bytes": 1}} for alias in ("default", "users", "pages")}
+    site = SimpleNamespace(configured=True, CACHES=caches, INSTALLED_APPS=["cachalot"], SESSION_CACHE_ALIAS="users")
+    site.SESSION_ENGINE = "django.contrib.sessions.backends.cache"
+    monkeypatch.setattr("scatterhoard.django.settings", site)
+    for params in [*caches.values()] * 2:
+        ScatterhoardCache("localhost", params)
+    first, second = caplog.messages
+    assert "default: with near_bytes, cachalot" in first and "users: with near_bytes, sessions" in second

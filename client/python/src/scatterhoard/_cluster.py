@@ -8,15 +8,15 @@ import logging
 import math
 import re
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from ._channel import OnReply, Request
+from ._channel import OnReply, Request, Unreachable
 from ._clock import monotonic
-from ._format import is_marker
+from ._format import MARKER_START, is_marker
 from ._link import Link
 from ._near import NearCache
-from ._outage import Breaker, PendingInvalidations
+from ._outage import DELETE_MATCHING, Breaker, PendingInvalidations
 from ._resp import Command, Reply
 from ._runtime import Runtime, start_job
 from ._settings import Lifetime, Route, Settings, milliseconds
@@ -180,12 +180,12 @@ class Cluster:
             self._pending.confirm(command, number)
 
     async def invalidate(self, commands: Sequence[Command]) -> list[Reply]:
-        """Sends `DEL` of one key each, or `HOARD.INVALIDATE`. Raises the first error; the commands without a
-        confirmation are then retried in the background."""
+        """Sends `DEL` of one key each, `HOARD.INVALIDATE` or `DELETE_MATCHING`. Raises the first error; the
+        commands without a confirmation are then retried in the background."""
         numbers = [self._pending.numbers.get(command) for command in commands]
         unconfirmed = commands
         try:
-            replies = await self._call(commands, self._patience)
+            replies = await self._execute(commands, lambda plain: self._call(plain, self._patience))
             if self._pending.numbers:
                 # Before a confirmation ends the hiding of near values.
                 self._forget(commands)
@@ -196,6 +196,25 @@ class Cluster:
             self._forget(commands)
             self._start_retries()
         return raise_errors(replies)
+
+    def delete_later(self, names: Sequence[bytes]) -> None:
+        """For the old values of failed writes. They leave half of the limit to invalidations."""
+        room = max(0, self._settings.pending_max // 2 - len(self._pending.numbers))
+        self._pending.add([(b"DEL", name) for name in names[:room]])
+        self._start_retries()
+
+    async def scan(self, pattern: bytes, cursor: bytes) -> tuple[bytes | None, list[bytes]]:
+        """Returns the next cursor, if any, and some keys. Raises an error."""
+        command = b"SCAN", cursor, b"MATCH", pattern, b"COUNT", b"%d" % BATCH_COMMANDS_MAX
+        ((cursor, names),) = raise_errors(await self._call([command], self._patience))
+        return None if cursor == b"0" else cursor, names
+
+    async def with_values(self, names: Sequence[bytes]) -> list[bytes]:
+        """Leaves out markers, and keys whose removal is pending."""
+        names = [name for name in names if not self._pending.covering(name)]
+        commands = [(b"GETRANGE", name, b"0", b"%d" % len(MARKER_START)) for name in names]
+        starts = raise_errors(await self._call(commands, self._patience))
+        return [name for name, start in zip(names, starts, strict=True) if start and not is_marker(start)]
 
     async def close(self) -> None:
         """Tries the pending invalidations once more. Raises an error if some remain."""
@@ -208,6 +227,27 @@ class Cluster:
             # Nothing retries them any more, so they would hide the values of other caches forever.
             self._pending.withdraw()
             await self.link.leave(self.near)
+
+    async def _execute(
+        self, invalidations: Sequence[Command], send: Callable[[list[Command]], Awaitable[list[Reply]]]
+    ) -> list[Reply]:
+        plain = [it for it in invalidations if it[0] != DELETE_MATCHING]
+        replies = iter(await send(plain) if plain else [])
+        return [
+            await self._delete_matching(it[1]) if it[0] == DELETE_MATCHING else next(replies) for it in invalidations
+        ]
+
+    async def _delete_matching(self, pattern: bytes) -> int | Error:
+        cursor: bytes | None = b"0"
+        count, has_begun = 0, False
+        try:
+            while cursor:
+                cursor, names = await self.scan(pattern, cursor)
+                has_begun |= bool(names)
+                count += sum(raise_errors(await self._call([(b"DEL", name) for name in names], self._patience)))
+        except Error as error:
+            return InDoubt(str(error)) if has_begun and isinstance(error, NotDone) else error
+        return count
 
     async def _read(self, commands: Sequence[Command], timeout: float, on_read: OnReply) -> list[Reply]:
         """A key that a pending invalidation covers gets the reply `PENDING`."""
@@ -247,7 +287,9 @@ class Cluster:
         latest = replies[0]
         pause = RETRY_SECONDS_MIN
         while failed := [index for index, reply in enumerate(replies) if isinstance(reply, retried)]:
-            if monotonic() + pause >= deadline:
+            if monotonic() + pause >= deadline or (
+                isinstance(latest, Unreachable) and not self._settings.waits_for_restart
+            ):
                 break
             await self._runtime.sleep(pause)
             pause = min(2 * pause, RETRY_SECONDS_MAX)
@@ -354,7 +396,8 @@ class Cluster:
         does not delay the rest."""
         oldest = self._pending.oldest(BATCH_COMMANDS_MAX)
         commands = list(oldest)
-        replies = await self._retry(commands, monotonic() + self._patience, on_read=None, is_repeatable=True)
+        deadline = monotonic() + self._patience
+        replies = await self._execute(commands, lambda it: self._retry(it, deadline, on_read=None, is_repeatable=True))
         self._forget(commands)
         unconfirmed = self._confirm(commands, list(oldest.values()), replies)
         self._pending.add([command for command in unconfirmed if command in self._pending.numbers])

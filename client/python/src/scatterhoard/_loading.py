@@ -22,8 +22,10 @@ from ._clock import monotonic
 from ._cluster import PATIENT_TIMEOUTS, PENDING, STALE_SECONDS, Cluster, Leases, log, marker_of, token_of
 from ._codec import Codec, Unreadable
 from ._format import has_stamp
+from ._glob import as_prefix, matches
 from ._interruption import interruption, raise_interruption
 from ._near import Bypass, NearCache
+from ._outage import DELETE_MATCHING
 from ._process import Encoded, Process
 from ._resp import Reply
 from ._runtime import Runtime, Signal
@@ -173,6 +175,13 @@ class Core:
     async def clear(self) -> None:
         self._detach(self._flights.copy())
         await self.cluster.invalidate([(b"HOARD.INVALIDATE", b"PREFIX", self._settings.prefix)])
+
+    async def delete_matching(self, pattern: bytes) -> int:
+        """Only a prefix also voids the loads of other processes: a scan does not find a key that is being loaded."""
+        loading, prefix = [name for name in self._flights.copy() if matches(pattern, name)], as_prefix(pattern)
+        self._detach(loading)
+        command = (b"HOARD.INVALIDATE", b"PREFIX", prefix) if prefix else (DELETE_MATCHING, pattern)
+        return sum(await self.cluster.invalidate([*((b"DEL", name) for name in loading), command]))
 
     async def close(self) -> None:
         # First, because a removal that is cancelled becomes pending.

@@ -6,10 +6,13 @@ import threading
 import weakref
 from collections.abc import Iterable
 
+from ._glob import matches
 from ._resp import Command
 
 BREAKER_FAILURES = 5
 BREAKER_PAUSE_SECONDS = 1.0
+# An invalidation with a pattern. The library executes it with `SCAN` and `DEL`.
+DELETE_MATCHING = b"delete matching"
 
 # The pending invalidations of all open caches of this process that have any.
 _published: set["weakref.ref[PendingInvalidations]"] = set()
@@ -111,6 +114,12 @@ class PendingInvalidations:
         return commands
 
     def _covering(self, name: bytes) -> list[Command]:
-        # Only the cluster knows the tags of a value, so a tag covers all keys.
-        commands = [it for it in self._broad.copy() if it[1] == b"TAG" or name.startswith(it[2])]
+        commands = [it for it in self._broad.copy() if _covers(it, name)]
         return [*commands, (b"DEL", name)] if (b"DEL", name) in self._deletes else commands
+
+
+def _covers(command: Command, name: bytes) -> bool:
+    if command[0] == DELETE_MATCHING:
+        return matches(command[1], name)
+    # Only the cluster knows the tags of a value, so a tag covers all keys.
+    return command[1] == b"TAG" or name.startswith(command[2])

@@ -110,6 +110,8 @@ class Settings:
         self.max_staleness = _seconds("max_staleness", options.get("max_staleness", 0.2))
         self.lease = _seconds("lease", options.get("lease", 12))
         self.timeout = _seconds("timeout", options.get("timeout", 1))
+        self.waits_for_restart = True
+        """False: a call fails as soon as no address accepts a connection."""
         self.degraded_loads_max = _count("degraded_loads_max", options.get("degraded_loads_max", 16), 1)
         self.pending_max = _count("pending_invalidations_max", options.get("pending_invalidations_max", 1 << 16), 0)
         self._default = Lifetime(

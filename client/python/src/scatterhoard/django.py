@@ -3,36 +3,43 @@
     CACHES = {"default": {"BACKEND": "scatterhoard.django.ScatterhoardCache", "LOCATION": "redis://localhost:6379/1"}}
 
 `LOCATION` may be a list, or have several URLs with commas between them. `OPTIONS` are those of `Cache` except `ttl`
-and `type`, and its `name`, by default "django".
+and `type`; its `name`, by default "django"; and `IGNORE_EXCEPTIONS`.
 """
 
+import functools
 import re
-from collections.abc import Iterable, Sequence
-from typing import Any
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import datetime, timedelta
+from typing import Any, TypeVar, cast
 
 from asgiref.sync import sync_to_async
+from django.conf import settings
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
+from django.utils.module_loading import import_string
 
 from ._base import load_one
+from ._cluster import marker_of
 from ._codec import Codec
+from ._glob import escape
 from ._keys import encode_key
 from ._loading import Core
+from ._lock import Lock
 from ._resp import Command, Reply
+from ._scripts import INCREMENT
 from ._settings import Lifetime, Options, check_options, milliseconds
 from ._stats import Stats
 from ._threads import run
 from .cache import Cache
-from .errors import Refused
+from .errors import Error, PermissionDenied, Refused, Unavailable
 
-# It returns text, because the numbers of Lua are not exact above 2^53.
-INCREMENT = b"""
-if redis.call('EXISTS', KEYS[1]) == 0 then return false end
-redis.call('INCRBY', KEYS[1], ARGV[1])
-return redis.call('GET', KEYS[1])
-"""
+F = TypeVar("F", bound=Callable[..., Any])
+
 INTEGER = re.compile(rb"-?[0-9]{1,19}")
-OPTIONS = ["name", *(option for option in Options.__annotations__ if option != "ttl")]
+OPTIONS = ["name", *(option for option in Options.__annotations__ if option != "ttl"), "IGNORE_EXCEPTIONS"]
+# Apps that need the writes of other workers at once, with the setting that names their cache.
+STRICT_APPS = {"cachalot": "CACHALOT_CACHE", "django_ratelimit": "RATELIMIT_USE_CACHE", "axes": "AXES_CACHE"}
 
 # Django creates a backend for each thread and async context. They share the connection, the loads and the near cache.
 _caches: dict[str, Cache[Any]] = {}
@@ -52,6 +59,36 @@ class CounterCodec(Codec):
         return int(stored) if INTEGER.fullmatch(stored) else super().decode(stored)
 
 
+def _if_ignored(result: Callable[[], Any]) -> Callable[[F], F]:
+    """Gives a method its result for an error that `IGNORE_EXCEPTIONS` ignores."""
+
+    def decorate(method: F) -> F:
+        @functools.wraps(method)
+        def call(self: "ScatterhoardCache", *args: Any, **kwargs: Any) -> Any:
+            try:
+                return method(self, *args, **kwargs)
+            except Error as error:
+                self._raise_unless_ignored(error)
+                return result()
+
+        return cast(F, call)
+
+    return decorate
+
+
+def _strict_users(params: dict[str, Any]) -> list[str]:
+    """Returns the parts of the site that use this cache, and must not read old values."""
+    if not settings.configured:
+        return []
+    installed = {app.partition(".")[0] for app in settings.INSTALLED_APPS}
+    aliases = {app: getattr(settings, setting, "default") for app, setting in STRICT_APPS.items() if app in installed}
+    if settings.SESSION_ENGINE.endswith((".cache", ".cached_db")):
+        aliases["sessions"] = settings.SESSION_CACHE_ALIAS
+    return [
+        user for user, alias in aliases.items() if settings.CACHES.get(alias, {}).get("OPTIONS") is params["OPTIONS"]
+    ]
+
+
 class ScatterhoardCache(BaseCache):
     def __init__(self, location: str | Sequence[str], params: dict[str, Any]) -> None:
         super().__init__(params)
@@ -60,6 +97,7 @@ class ScatterhoardCache(BaseCache):
         # Options of all backends, which do not apply to this one.
         options.pop("MAX_ENTRIES", None)
         options.pop("CULL_FREQUENCY", None)
+        self._ignores_errors = options.pop("IGNORE_EXCEPTIONS", False)
         if "ttl" in options:
             raise ImproperlyConfigured("use TIMEOUT in place of the option ttl")
         identity = repr((urls, sorted(options.items())))
@@ -69,16 +107,23 @@ class ScatterhoardCache(BaseCache):
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f"invalid settings of a Scatterhoard cache: {error}") from error
         self._codec = CounterCodec(options["codec"])
+        # Otherwise each call of a request would block its worker for seconds.
+        self._cache._settings.waits_for_restart = False
+        reverse = params.get("REVERSE_KEY_FUNCTION")
+        self._reverse_key = import_string(reverse) if isinstance(reverse, str) else reverse
+        for user in _strict_users(params) if options.get("near_bytes") else ():
+            message = f"with near_bytes, {user} may miss a write of another worker; use a cache without that option"
+            self._core.process.warn_once(user, message)
 
     def get(self, key: Any, default: Any = None, version: int | None = None) -> Any:
         name = self._name(key, version)
         value = self._cache._last_core.get_near(name, self._codec)
-        return run(self._core.get([name], self._codec)).get(name, default) if value is ... else value
+        return self._fetch([name]).get(name, default) if value is ... else value
 
     def get_many(self, keys: Iterable[Any], version: int | None = None) -> dict[Any, Any]:
         names = {self._name(key, version): key for key in keys}
         values = self._core.get_near_many(names, self._codec)
-        values |= run(self._core.get([name for name in names if name not in values], self._codec))
+        values |= self._fetch([name for name in names if name not in values])
         return {key: values[name] for name, key in names.items() if name in values}
 
     def get_or_set(self, key: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
@@ -96,56 +141,144 @@ class ScatterhoardCache(BaseCache):
         self.set_many({key: value}, timeout, version)
 
     def set_many(self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> list[Any]:
-        values = {self._name(key, version): value for key, value in data.items()}
-        lifetime = self._lifetime(timeout)
-        if lifetime is None:
-            run(self._core.delete(list(values)))
-        else:
-            run(self._core.store(self._core.process.encode_written(values, self._codec), lifetime))
-        return []
+        """Returns the keys that may not be stored."""
+        keys, lifetime = {self._name(key, version): key for key in data}, self._lifetime(timeout)
+        try:
+            if lifetime is None:
+                run(self._core.delete(list(keys)))
+                return []
+            values = self._core.process.encode_written({name: data[key] for name, key in keys.items()}, self._codec)
+            run(self._core.store(values, lifetime))
+        except Error as error:
+            self._raise_unless_ignored(error)
+            if isinstance(error, Unavailable):
+                self._core.cluster.delete_later(list(keys))
+            return list(data)
+        return [keys[name] for name in values.rejected]
 
+    @_if_ignored(bool)
     def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name, lifetime = self._name(key, version), self._lifetime(timeout)
         if lifetime is None:
-            return not self._write(name, (b"EXISTS", name))
-        return (
-            self._write(name, (b"HOARD.SET", name, *lifetime.arguments(self._codec.encode(value)), b"NX")) is not None
-        )
+            return self._lives_ms(name) == 0
+        values = self._core.process.encode_written({name: value}, self._codec)
+        if values.error is not None:
+            raise values.error
+        if values.rejected:
+            return False
+        command = b"HOARD.SET", name, *lifetime.arguments(values.stored[name])
+        if self._write(name, (*command, b"NX")):
+            return True
+        marker = marker_of(self._peek(name))
+        return bool(marker and self._write(name, (*command, b"IFEQ", marker)))
 
+    @_if_ignored(bool)
     def touch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         name, lifetime = self._name(key, version), self._lifetime(timeout)
         if lifetime is None:
             return run(self._core.delete([name])) > 0
+        if self._lives_ms(name) == 0:
+            return False
         if lifetime.ttl is None:
             # PERSIST also returns 0 for a key that has no deadline.
             return bool(self._write(name, (b"PERSIST", name), (b"EXISTS", name)))
         return bool(self._write(name, (b"PEXPIRE", name, milliseconds(lifetime.ttl))))
 
+    @_if_ignored(lambda: None)
     def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         """Atomic, for integers of 64 bits. Keeps the time to live."""
         name = self._name(key, version)
         try:
             value = self._write(name, (b"EVAL", INCREMENT, b"1", name, str(delta).encode()))
         except Refused as error:
-            if "not an integer" in str(error):
+            if "not an integer" not in str(error):
+                raise
+            if not marker_of(self._peek(name)):
                 raise TypeError(f"the value of {key!r} and the delta must be integers of 64 bits") from error
-            raise
+            value = None
         if value is None:
             raise ValueError(f"Key '{key}' not found")
         return int(value)
 
+    @_if_ignored(bool)
     def delete(self, key: Any, version: int | None = None) -> bool:
         return run(self._core.delete([self._name(key, version)])) > 0
 
+    @_if_ignored(lambda: None)
     def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
         run(self._core.delete([self._name(key, version) for key in keys]))
 
+    @_if_ignored(lambda: None)
     def clear(self) -> None:
         """Removes the keys of all backends with this `name`, and no others."""
         self._cache.clear()
 
     def stats(self) -> Stats:
         return self._cache.stats()
+
+    # The extensions of django-redis.
+
+    def lock(
+        self,
+        key: Any,
+        version: int | None = None,
+        timeout: float | None = None,
+        sleep: float = 0.1,
+        blocking: bool = True,
+        blocking_timeout: float | None = None,
+        *,
+        thread_local: bool = True,
+    ) -> Lock:
+        name = self._name(key, version)
+        execute = functools.partial(self._write, name)
+        return Lock(name, execute, self._codec.encode, timeout, sleep, blocking, blocking_timeout, thread_local)
+
+    def ttl(self, key: Any, version: int | None = None) -> int | None:
+        """Returns seconds: 0 for a missing key, and None for one that never expires."""
+        lives_ms = self.pttl(key, version)
+        return lives_ms and (lives_ms + 500) // 1000
+
+    @_if_ignored(int)
+    def pttl(self, key: Any, version: int | None = None) -> int | None:
+        return self._lives_ms(self._name(key, version))
+
+    def expire(self, key: Any, timeout: Any, version: int | None = None) -> bool:
+        return self.touch(key, timeout.total_seconds() if isinstance(timeout, timedelta) else timeout, version)
+
+    def pexpire(self, key: Any, timeout: int | timedelta, version: int | None = None) -> bool:
+        return self.expire(key, timeout if isinstance(timeout, timedelta) else timeout / 1000, version)
+
+    def expire_at(self, key: Any, when: int | datetime, version: int | None = None) -> bool:
+        return self.touch(key, (when.timestamp() if isinstance(when, datetime) else when) - time.time(), version)
+
+    @_if_ignored(bool)
+    def persist(self, key: Any, version: int | None = None) -> bool:
+        """Returns true if the key had a deadline."""
+        name = self._name(key, version)
+        return bool(self._lives_ms(name) and self._write(name, (b"PERSIST", name)))
+
+    def keys(self, search: str, version: int | None = None) -> list[str]:
+        return list(dict.fromkeys(self.iter_keys(search, version=version)))
+
+    def iter_keys(self, search: str, itersize: int | None = None, *, version: int | None = None) -> Iterator[str]:
+        """It may repeat a key. `itersize` has no effect."""
+        pattern, start = self._pattern(search, version, None), self.make_key("", version)
+        cursor: bytes | None = b"0"
+        try:
+            while cursor:
+                cursor, names = run(self._core.cluster.scan(pattern, cursor))
+                for name in run(self._core.cluster.with_values(names)):
+                    key = name.removeprefix(self._cache._prefix).decode("utf-8", "surrogatepass")
+                    yield self._reverse_key(key) if self._reverse_key else key.removeprefix(start)
+        except Error as error:
+            self._raise_unless_ignored(error)
+
+    @_if_ignored(int)
+    def delete_pattern(
+        self, pattern: str, version: int | None = None, prefix: str | None = None, *, itersize: int | None = None
+    ) -> int:
+        """Returns the number of removed keys. `prefix` replaces `KEY_PREFIX`; `itersize` has no effect."""
+        return run(self._core.delete_matching(self._pattern(pattern, version, prefix)))
 
     # The base class composes the following from calls for single keys, which are neither atomic nor one load.
 
@@ -174,6 +307,32 @@ class ScatterhoardCache(BaseCache):
 
     def _name(self, key: Any, version: int | None) -> bytes:
         return self._cache._prefix + encode_key(self.make_and_validate_key(key, version=version))
+
+    def _pattern(self, pattern: str, version: int | None, prefix: str | None) -> bytes:
+        number: Any = self.version if version is None else version
+        number = number if isinstance(number, int) else escape(str(number))
+        key = self.key_func(pattern, escape(self.key_prefix if prefix is None else prefix), number)
+        return encode_key(f"{escape(self._cache._settings.name)}:{key}")
+
+    def _raise_unless_ignored(self, error: Error) -> None:
+        """Wrong settings and rules are no outage: they would hide each lost invalidation forever."""
+        is_outage = isinstance(error, Unavailable | Refused) and not isinstance(error, PermissionDenied)
+        if not (self._ignores_errors and is_outage):
+            raise error
+        if isinstance(error, Refused):
+            self._core.process.warn_once("ignored", f"an error is ignored: {error}")
+
+    @_if_ignored(dict)
+    def _fetch(self, names: list[bytes]) -> dict[bytes, Any]:
+        return run(self._core.get(names, self._codec))
+
+    def _peek(self, name: bytes) -> Reply:
+        return run(self._core.cluster.peek([name]))[0]
+
+    def _lives_ms(self, name: bytes) -> int | None:
+        reply = self._peek(name)
+        lives_ms: int = reply[3] if reply[0] in (b"value", b"stale") else 0
+        return None if lives_ms < 0 else lives_ms
 
     def _lifetime(self, timeout: Any) -> Lifetime | None:
         """Returns None if a value would expire at once."""
