@@ -91,10 +91,28 @@ impl Config {
     /// A text that begins with the flag.
     pub fn check(&self) -> Result<(), String> {
         self.check_persistence()?;
-        if self.admin_token.as_ref().is_some_and(|token| token.trim().is_empty()) {
+        SETTINGS.iter().try_for_each(|it| it.check(self))?;
+        self.check_access()
+    }
+
+    /// The part of [`Self::check`] that no start skips: the mistakes that would admit strangers, or serve plain text.
+    pub(crate) fn check_access(&self) -> Result<(), String> {
+        // An empty file of an editor may have a byte order mark.
+        let is_blank = |it: char| it.is_whitespace() || it == '\u{feff}';
+        if self.admin_token.as_ref().is_some_and(|token| token.chars().all(is_blank)) {
             return Err("--admin-token-file (admin_token) is empty".to_owned());
         }
-        SETTINGS.iter().try_for_each(|it| it.check(self))
+        // Decimal 770 is 0o1402, which lets everybody connect.
+        if let Some(mode @ 600..=777) = self.unixsocket_mode
+            && mode & 0o022 != 0
+            && self.unixsocket.is_some()
+        {
+            return Err(format!(
+                "--unixsocketperm (unixsocket_mode) is decimal {mode}, which admits other users; write 0o{mode}"
+            ));
+        }
+        let mut of_tls = SETTINGS.iter().filter(|it| it.flag.name.starts_with("tls"));
+        of_tls.try_for_each(|it| it.check(self))
     }
 
     /// Checks that `fsync` promises nothing without a `data_dir`.

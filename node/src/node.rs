@@ -149,8 +149,8 @@ impl Node {
     /// Listens on all ports before the node is a member: peers get answers, clients wait.
     ///
     /// # Errors
-    /// A port is in use, a file with certificates or users is invalid, the data folder cannot be used, or protected mode
-    /// forbids the configuration.
+    /// A port is in use, a file with certificates or users is invalid, the data folder cannot be used, or the settings
+    /// would admit strangers: an empty admin token, or an address that protected mode forbids.
     pub fn listen(
         config: impl Into<Config>,
         environment: Environment,
@@ -198,7 +198,7 @@ impl Node {
         disk: Option<Arc<dyn Disk>>,
     ) -> BoxFuture<'static, Result<Self, StartError>> {
         Box::pin(async move {
-            check_protected_mode(&config)?;
+            check_guards(&config)?;
             let initial_settings = config.parse_initial_settings().map_err(StartError::Refused)?;
             let Environment { net, wall, seed, state_dir } = environment;
             let shutdown = CancellationToken::new();
@@ -528,7 +528,9 @@ async fn open_storage(
     Ok(Some(storage))
 }
 
-fn check_protected_mode(config: &Config) -> Result<(), StartError> {
+/// The checks of access control. Every way to start passes them.
+fn check_guards(config: &Config) -> Result<(), StartError> {
+    config.check_access().map_err(StartError::Refused)?;
     config.unprotected_address().map_or(Ok(()), |addr| Err(StartError::Unprotected { addr }))
 }
 

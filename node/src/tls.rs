@@ -21,7 +21,7 @@ use tracing::warn;
 use self::certificates::Certificates;
 use self::handshake::Handshaker;
 use crate::clock::WallClock;
-use crate::config::{Config, Requirement, SETTINGS, TlsClientUser};
+use crate::config::{Config, Requirement, TlsClientUser};
 
 /// The type of the record with which every TLS client begins. No request of RESP or HTTP does.
 const HANDSHAKE_RECORD: u8 = 0x16;
@@ -75,9 +75,6 @@ impl Tls {
         wall: &Arc<dyn WallClock>,
         shutdown: &CancellationToken,
     ) -> Result<Self, String> {
-        // A program that embeds a node has not checked them, and must not serve plain text by mistake.
-        let mut settings = SETTINGS.iter().filter(|it| it.flag.name.starts_with("tls"));
-        settings.try_for_each(|it| it.check(config))?;
         let server = match Certificates::load(config, Arc::clone(wall)).await? {
             None => None,
             Some(certificates) => Some(Server {

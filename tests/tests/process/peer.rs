@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use scatterhoard_client::Cluster as Client;
 use scatterhoard_client::embedded::{EmbeddedNode, NodeConfig, NodeOptions, Policy};
+use scatterhoard_client::{Cluster as Client, Config};
 use scatterhoard_tests::process::failover::slots_led_by;
 use scatterhoard_tests::process::{Cluster, PortBlock, runtime, tool, wait_until};
 
@@ -69,5 +69,42 @@ fn options_extend_a_config_and_are_checked_like_flags() {
         let printed = tool::run("redis-cli", ["-p", &port, "CONFIG", "GET", name]).stdout;
         assert_eq!(printed, format!("{name}\n{value}\n"));
     }
+    runtime.block_on(node.stop(Duration::ZERO));
+}
+
+#[test]
+fn each_way_to_start_refuses_settings_that_would_open_the_node() {
+    let (runtime, dir) = (runtime(), tempfile::tempdir().unwrap());
+    let any = ([127, 0, 0, 1], 0).into();
+    let base = || NodeConfig {
+        listen: any,
+        any_key: any,
+        http: any,
+        peer: any,
+        contact_timeout: Duration::ZERO,
+        requirepass: Some("password".to_owned()),
+        unixsocket: Some(dir.path().join("socket")),
+        ..NodeConfig::default()
+    };
+    let token = |text: &str| NodeConfig { admin_token: Some(text.to_owned()), ..base() };
+    for (config, flag) in [
+        (token(""), "--admin-token-file"),
+        (token("\u{feff}\r\n"), "--admin-token-file"),
+        (NodeConfig { unixsocket_mode: Some(770), ..base() }, "--unixsocketperm"),
+        (NodeConfig { tls_client_ca: Some("ca.crt".into()), ..base() }, "--tls"),
+    ] {
+        let client = Config::new(Vec::<String>::new());
+        for result in [
+            runtime.block_on(EmbeddedNode::start(config.clone())),
+            runtime.block_on(EmbeddedNode::start_with(config.clone(), client)),
+            runtime.block_on(EmbeddedNode::launch(config.into())),
+        ] {
+            let error = result.err().unwrap_or_else(|| panic!("started despite {flag}"));
+            assert!(error.to_string().starts_with(flag), "{error}");
+        }
+    }
+    let harmless =
+        NodeConfig { clients_max: 2_000_000, unixsocket_mode: Some(0o2770), ..token("t") };
+    let node = runtime.block_on(EmbeddedNode::start(harmless)).expect("it starts");
     runtime.block_on(node.stop(Duration::ZERO));
 }
