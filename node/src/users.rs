@@ -51,8 +51,10 @@ pub(crate) struct Users {
     pub(crate) peer_password: Option<Secret>,
     /// For `ACL LOAD` with a redis.conf.
     pub(crate) line_reader: OnceLock<LineReader>,
-    /// Permits one task to commit the edits, or to write the record.
+    /// Permits one task to commit the edits, or to load the file.
     pub(crate) file_lock: Semaphore,
+    /// Permits one task to write the record.
+    pub(crate) record_lock: Arc<Semaphore>,
     /// The default user of a redis.conf.
     file_default: Option<Access>,
     /// The default user of [`Config::users`], if `seed` comes from there.
@@ -69,12 +71,47 @@ struct FileState {
     content: ConfFile,
     /// Those of earlier processes, the preferred one first. After the first map, only those of its cluster.
     records: Vec<Record>,
+    /// That of this process. `None` before the first map, and without a redis.conf.
+    record: Option<Record>,
+    /// The one that the next start would read.
+    saved: Option<Record>,
+    /// That of the cluster, from the first map on.
+    hash_seed: u64,
     /// Those that the cluster may still lack.
     edits: Option<Edits>,
     /// The users of the cluster at the start of this node, or with its edits.
     start_epoch: Option<Epoch>,
     /// True if the users of the present map must be derived again.
     is_stale: bool,
+}
+
+impl FileState {
+    const fn new(content: ConfFile) -> Self {
+        Self {
+            content,
+            records: Vec::new(),
+            record: None,
+            saved: None,
+            hash_seed: 0,
+            edits: None,
+            start_epoch: None,
+            is_stale: false,
+        }
+    }
+
+    fn record_with(&self, loading: Option<&UserTable>) -> Option<Record> {
+        let mut record = self.record.clone()?;
+        if let Some(users) = loading.cloned() {
+            record.add_unconfirmed(&ConfFile { users, ..self.content.clone() }, self.hash_seed);
+        }
+        Some(record)
+    }
+
+    fn confirm_users(&mut self) {
+        if let Some(record) = &mut self.record {
+            record.confirm(&self.content, self.hash_seed);
+        }
+    }
 }
 
 struct State {
@@ -129,15 +166,10 @@ impl Users {
             peer_password: passwords::for_peers(&explicit),
             line_reader: OnceLock::new(),
             file_lock: Semaphore::new(1),
+            record_lock: Arc::new(Semaphore::new(1)),
             file_default: config.replaces_redis.then(|| Access::of(explicit.default_user())),
             lines_default: has_lines.then(|| Access::of(file.default_user())),
-            file: Mutex::new(FileState {
-                content,
-                records: Vec::new(),
-                edits: None,
-                start_epoch: None,
-                is_stale: false,
-            }),
+            file: Mutex::new(FileState::new(content)),
             disabled_commands,
             maps,
             state,
@@ -214,10 +246,30 @@ impl Users {
         self.file.lock().records.first().map(|it| it.settings)
     }
 
-    /// The record of the file. `None` while the cluster may lack its edits.
-    pub(crate) fn record(&self, map: &ClusterMap) -> Option<Record> {
+    /// The record of the redis.conf, with the users that `ACL LOAD` is about to apply.
+    pub(crate) fn record(&self, loading: Option<&UserTable>) -> Option<Record> {
+        self.file.lock().record_with(loading)
+    }
+
+    /// Returns true if the next start would read [`Self::record`].
+    pub(crate) fn is_record_saved(&self, loading: Option<&UserTable>) -> bool {
         let file = self.file.lock();
-        file.edits.is_none().then(|| Record::of(&file.content, map.settings.hash_seed))
+        file.saved == file.record_with(loading)
+    }
+
+    /// Notes that this result of [`Self::record`] is durable.
+    pub(crate) fn set_record_saved(&self, record: Record, loading: Option<&UserTable>) {
+        let mut file = self.file.lock();
+        file.record = file.record_with(loading);
+        file.saved = Some(record);
+    }
+
+    /// Notes that the cluster has the edited settings.
+    pub(crate) fn confirm_settings(&self) {
+        let file = &mut *self.file.lock();
+        if let Some(record) = &mut file.record {
+            record.settings = file.content.settings;
+        }
     }
 
     pub(crate) fn has_edits(&self) -> bool {
@@ -228,6 +280,7 @@ impl Users {
     pub(crate) fn end_edits(&self) {
         let mut file = self.file.lock();
         (file.edits, file.start_epoch, file.is_stale) = (None, self.epoch(), true);
+        file.confirm_users();
         if self.file_default.as_ref().is_some_and(Access::is_open) && !self.is_open() {
             warn!(
                 "the configuration file has no password, but the user default keeps that of the cluster; see ACL LIST"
@@ -251,24 +304,30 @@ impl Users {
 
     /// Notes that `ACL LOAD` has applied these users of the file.
     pub(crate) fn set_loaded(&self, loaded: UserTable) {
-        self.file.lock().content.users = loaded;
+        let mut file = self.file.lock();
+        file.content.users = loaded;
+        file.confirm_users();
     }
 
-    /// Compares the file with its record at the first map. Returns true if the users must be derived again.
-    fn begin_adoption(&self, map: &ClusterMap) -> bool {
+    /// Compares the file with its record, if this is the first map.
+    pub(crate) fn compare_file(&self, map: &ClusterMap) {
         let file = &mut *self.file.lock();
         if file.start_epoch.is_none() {
             let (seed, start) = (map.settings.hash_seed, map.users.epoch);
             file.start_epoch = Some(start);
             file.records.retain(|it| it.belongs_to(seed));
-            match file.records.first() {
+            file.hash_seed = seed;
+            file.saved = file.records.first().cloned();
+            if self.file_default.is_some() {
+                file.record = Some(Record::at_start(&file.content, file.saved.as_ref(), map));
+            }
+            match &file.saved {
                 Some(earlier) => {
                     file.edits = Edits::find(&file.content, earlier, seed, seed ^ map.epoch.index)
                 }
                 None => self.warn_if_lines_differ(&map.users),
             }
         }
-        std::mem::take(&mut file.is_stale) || self.epoch() != Some(map.users.epoch)
     }
 
     fn warn_if_lines_differ(&self, rules: &UserRules) {
@@ -294,7 +353,9 @@ impl Users {
 
     /// Takes the users of a new map.
     pub(crate) fn adopt(&self, map: &ClusterMap) -> Adoption {
-        if !self.begin_adoption(map) {
+        self.compare_file(map);
+        let is_stale = std::mem::take(&mut self.file.lock().is_stale);
+        if !is_stale && self.epoch() == Some(map.users.epoch) {
             return Adoption::Unchanged;
         }
         let (table, mut adoption) = (self.in_effect(map), Adoption::Changed);

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::control::clock_sync;
+use crate::control::conf_record;
 use crate::control::context::ControlContext;
 use crate::control::membership::{self, RETRY_INTERVAL};
 use crate::control::persistence_mode;
@@ -291,6 +292,7 @@ impl<'a> Restart<'a> {
         let first = Arc::new(first.map(|it| self.with_edited_minimum(it)).map_err(|it| {
             StartError::Refused(format!("this node cannot start its cluster: {it}"))
         })?);
+        conf_record::begin(core, &first).await?;
         // Until it is saved, nobody can join its cluster, and nothing changes.
         let _retried = self.storage.folder.save_map(Arc::clone(&first)).await;
         self.start(Arc::clone(&first), &BTreeSet::new()).await?;

@@ -29,6 +29,7 @@ use crate::clock::WallClock as _;
 use crate::config::Config;
 use crate::control::bootstrap::{BootstrapStep, DiscoverResult, DiscoveryRound, Phase};
 use crate::control::clock_sync;
+use crate::control::conf_record;
 use crate::control::context::ControlContext;
 use crate::control::join_list::Addresses;
 use crate::control::messages::{DiscoverRequest, FetchMapRequest, JoinRequest, JoinResponse};
@@ -483,6 +484,7 @@ pub(super) async fn start_membership(
         interval: GossipConfig::INTERVAL,
         secret: core.shared.config.secret.clone(),
     };
+    conf_record::begin(core, map).await?;
     if let Some(storage) = &core.shared.storage {
         storage.folder.require_map(map.epoch);
         // A node with data serves reads, and saves the map later.

@@ -3,6 +3,9 @@
 //! Users and passwords appear only as fingerprints. Their key is the hash seed of the cluster, which the record lacks. So
 //! the record alone helps no guess, and it is void in another cluster. All releases must derive the same fingerprints: a
 //! difference is an edit, and would bring back the passwords of the file.
+//!
+//! The record and the cluster cannot change in one step. So a file is recorded as unconfirmed before the cluster gets it,
+//! and a line is edited if it differs from that in any file that the cluster may have.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use ring::hmac;
 use scatterhoard_command::acl::{DEFAULT_USER, HIDDEN, PasswordHash, Passwords, UserTable};
-use scatterhoard_ring::PersistenceMode;
+use scatterhoard_ring::{ClusterMap, PersistenceMode};
 use serde::{Deserialize, Serialize};
 
 use super::default_user::{Access, Edit};
@@ -42,31 +45,94 @@ impl RecordedSettings {
         let Config { fsync, replicas_min, keyspace_events, .. } = *config;
         Self { fsync, replicas_min, event_bits: keyspace_events.bits() }
     }
+
+    /// Replaces the values that differ by ones that no file has, so that any value is an edit.
+    fn common(self, other: Self) -> Self {
+        Self {
+            fsync: self.fsync.filter(|_| self.fsync == other.fsync),
+            replicas_min: if self.replicas_min == other.replicas_min {
+                self.replicas_min
+            } else {
+                0
+            },
+            event_bits: if self.event_bits == other.event_bits {
+                self.event_bits
+            } else {
+                u16::MAX
+            },
+        }
+    }
 }
 
 /// A [`ConfFile`] without its secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     cluster: String,
+    #[serde(flatten)]
+    applied: Lines,
+    /// The later files that the cluster may have: at most one for each edit since a file was applied completely.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    unconfirmed: Vec<Lines>,
+    pub(super) settings: RecordedSettings,
+}
+
+/// The users, passwords and disabled commands of one file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Lines {
     /// The fingerprint of each line, by that of its name.
     users: BTreeMap<String, String>,
     default_passwords: String,
     disabled: Vec<String>,
-    pub(super) settings: RecordedSettings,
 }
 
-impl Record {
-    pub(super) fn of(file: &ConfFile, hash_seed: u64) -> Self {
-        let key = Key(hash_seed);
+impl Lines {
+    fn of(file: &ConfFile, key: Key) -> Self {
         let lines = file.users.iter().map(|it| (key.of(&it.name), key.of(&it.line())));
         let resolved = with_requirepass(&file.users, file.requirepass);
         Self {
-            cluster: key.of(b""),
             users: lines.collect(),
             default_passwords: key.of_passwords(&resolved.default_user().passwords, file),
             disabled: file.disabled.clone(),
-            settings: file.settings,
         }
+    }
+}
+
+impl Record {
+    fn of(file: &ConfFile, hash_seed: u64) -> Self {
+        let key = Key(hash_seed);
+        let applied = Lines::of(file, key);
+        Self { cluster: key.of(b""), applied, unconfirmed: Vec::new(), settings: file.settings }
+    }
+
+    /// The record of a node that is about to apply its file to this cluster.
+    pub(super) fn at_start(file: &ConfFile, earlier: Option<&Self>, map: &ClusterMap) -> Self {
+        let seed = map.settings.hash_seed;
+        let Some(mut record) = earlier.cloned() else {
+            let mut first = Self::of(file, seed);
+            // A single node applies a stronger mode also without an edit.
+            first.settings.fsync.take_if(|it| *it > map.persistence.mode && map.members.len() == 1);
+            return first;
+        };
+        record.add_unconfirmed(file, seed);
+        record.settings = record.settings.common(file.settings);
+        record
+    }
+
+    pub(super) fn add_unconfirmed(&mut self, file: &ConfFile, hash_seed: u64) {
+        let lines = Lines::of(file, Key(hash_seed));
+        if self.possible().all(|it| *it != lines) {
+            self.unconfirmed.push(lines);
+        }
+    }
+
+    /// Notes that the cluster has the users of this file.
+    pub(super) fn confirm(&mut self, file: &ConfFile, hash_seed: u64) {
+        *self = Self { settings: self.settings, ..Self::of(file, hash_seed) };
+    }
+
+    /// The files of which the cluster has one.
+    fn possible(&self) -> impl Iterator<Item = &Lines> {
+        std::iter::once(&self.applied).chain(&self.unconfirmed)
     }
 
     pub(super) fn belongs_to(&self, hash_seed: u64) -> bool {
@@ -95,7 +161,7 @@ pub(super) struct Edits {
     file: ConfFile,
     key: Key,
     earlier: Record,
-    current: Record,
+    current: Lines,
     /// The id of added users. It must not change, or their connections would be closed.
     new_id: u64,
 }
@@ -108,8 +174,9 @@ impl Edits {
         hash_seed: u64,
         new_id: u64,
     ) -> Option<Self> {
-        let current = Record { settings: earlier.settings, ..Record::of(file, hash_seed) };
-        (current != *earlier).then(|| Self {
+        let current = Lines::of(file, Key(hash_seed));
+        let differs = earlier.possible().any(|it| *it != current);
+        differs.then(|| Self {
             file: file.clone(),
             key: Key(hash_seed),
             earlier: earlier.clone(),
@@ -120,15 +187,16 @@ impl Edits {
 
     fn has_line_of(&self, name: &[u8]) -> bool {
         let name = self.key.of(name);
-        self.earlier.users.get(&name) != self.current.users.get(&name)
+        self.earlier.possible().any(|it| it.users.get(&name) != self.current.users.get(&name))
     }
 
     /// The edit of the default user, if any. `may_be_rotated`: the cluster has other nodes, and its users have changed.
     pub(super) fn of_default(&self, cluster: &Passwords, may_be_rotated: bool) -> Option<Edit> {
-        let (is_of_line, earlier) =
-            (self.has_line_of(DEFAULT_USER), &self.earlier.default_passwords);
-        let may_revive = may_be_rotated && self.key.of_passwords(cluster, &self.file) != *earlier;
-        (is_of_line || self.current.default_passwords != *earlier)
+        let is_of_line = self.has_line_of(DEFAULT_USER);
+        let earlier = || self.earlier.possible().map(|it| &it.default_passwords);
+        let stored = self.key.of_passwords(cluster, &self.file);
+        let may_revive = may_be_rotated && earlier().all(|it| *it != stored);
+        (is_of_line || earlier().any(|it| *it != self.current.default_passwords))
             .then_some(Edit { is_of_line, may_revive })
     }
 
@@ -136,14 +204,15 @@ impl Edits {
     /// commands, unless a command has changed their permissions.
     pub(super) fn apply(&self, table: &mut UserTable) {
         let before = table.clone();
-        let [old, new] = [&self.earlier.disabled, &self.current.disabled]
-            .map(|names| without_commands(self.file.users.clone(), names));
+        let restricted = |it: &Lines| without_commands(self.file.users.clone(), &it.disabled);
+        let earlier = Vec::from_iter(self.earlier.possible().map(restricted));
+        let new = restricted(&self.current);
         for user in new.iter() {
+            let mut old = earlier.iter().filter_map(|it| it.get(&user.name));
             if self.has_line_of(&user.name) {
                 table.insert((**user).clone());
-            } else if let Some((old, present)) = old.get(&user.name).zip(before.get(&user.name))
-                && old != user
-                && old.selectors() == present.selectors()
+            } else if let Some(present) = before.get(&user.name)
+                && old.any(|old| old != user && old.selectors() == present.selectors())
             {
                 table.insert(Access::of(present).given_to(user));
             }
@@ -199,6 +268,18 @@ mod tests {
             }
             assert_eq!(table, users(expected), "{earlier} to {edited}");
         }
+    }
+
+    #[test]
+    fn a_line_is_edited_if_any_unconfirmed_file_has_another() {
+        let mut record = Record::of(&file("a >1;b >1", ""), 7);
+        for text in ["a >2;b >1;c", "a >1;b >1;d", "a >1;b >1;d"] {
+            record.add_unconfirmed(&file(text, ""), 7);
+        }
+        assert_eq!(record.unconfirmed.len(), 2);
+        let mut table = users("a >2;b >rotated;c;d;e");
+        Edits::find(&file("a >1;b >1", ""), &record, 7, 0).unwrap().apply(&mut table);
+        assert_eq!(table, users("a >1;b >rotated;e"));
     }
 
     #[test]

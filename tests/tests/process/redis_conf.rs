@@ -1,5 +1,7 @@
 //! Nodes that get their addresses, users and limits from a redis.conf, and `hoard check-config`.
 
+mod interrupted;
+
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
@@ -168,6 +170,26 @@ fn acl_load_reads_the_edited_file_and_a_restart_does_not_repeat_it() {
     let _node = machine.start(&edited);
     machine.expect("AUTH b", "WRONGPASS");
     machine.expect("AUTH c", "OK");
+}
+
+#[test]
+fn no_user_of_a_file_is_stored_without_its_record() {
+    let machine = Machine::new();
+    let node = machine.start("requirepass one");
+    let obstacle = machine.path("hoard-data/redis-conf.new");
+    fs::create_dir(&obstacle).unwrap();
+    machine.expect("-a one ACL SETUSER other on >p", "OK");
+    let edited = "requirepass one\nuser guest on >g";
+    machine.write(edited);
+    machine.expect("-a one ACL LOAD", "cannot record the configuration file");
+    node.kill();
+    let node = machine.start(edited);
+    machine.expect("AUTH guest g", "OK");
+    node.kill();
+    fs::remove_dir(&obstacle).unwrap();
+    let _node = machine.start("requirepass one");
+    machine.expect("AUTH guest g", "WRONGPASS");
+    machine.expect("AUTH other p", "OK");
 }
 
 #[test]

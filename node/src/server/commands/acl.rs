@@ -12,6 +12,7 @@ use tracing::info;
 use super::metadata_change::{self, ChangeError};
 use super::{ConnectionState, NextAction, conf_edits};
 use crate::clock::WallClock as _;
+use crate::control::conf_record;
 use crate::control::messages::MetadataAction;
 use crate::partition::long_work::off_loop;
 use crate::runtime_config::SettingError;
@@ -117,14 +118,12 @@ impl ConnectionState {
             return Err(refusal(if has_file { NO_USERS } else { NO_FILE }));
         }
         let wanted = shared.users.to_load(&loaded).ok_or_else(|| refusal(NO_DEFAULT))?;
-        self.change_users(|table| {
+        self.commit_change(Some(&loaded), |table| {
             self.client.login.begin_change();
             table.clone_from(&wanted);
             Ok(())
         })
-        .await?;
-        conf_edits::record_loaded(&self.core, loaded).await;
-        Ok(())
+        .await
     }
 
     /// Makes this the only password of the default user on all nodes. Empty: it needs none.
@@ -135,11 +134,24 @@ impl ConnectionState {
 
     async fn change_users(
         &self,
+        edit: impl FnMut(&mut UserTable) -> Result<(), UserError>,
+    ) -> Result<(), ChangeError> {
+        self.commit_change(None, edit).await
+    }
+
+    /// `loading` has the users of the file, if `edit` applies them.
+    async fn commit_change(
+        &self,
+        loading: Option<&UserTable>,
         mut edit: impl FnMut(&mut UserTable) -> Result<(), UserError>,
     ) -> Result<(), ChangeError> {
         let shared = &self.core.shared;
         let (by, was_known) = (self.client.login.user(), shared.users.epoch().is_some());
         conf_edits::commit_users(&self.core).await?;
+        let _only_loader = match loading {
+            Some(_) => Some(conf_edits::lock_file(&self.core).await?),
+            None => None,
+        };
         let mut plan = |map: Arc<ClusterMap>| {
             // The command was checked with the provisional user.
             if !was_known {
@@ -166,7 +178,19 @@ impl ConnectionState {
             Ok((table != before || table != UserTable::decode(&map.users.encoded))
                 .then_some(action))
         };
-        Box::pin(metadata_change::commit(&self.core, |map| std::future::ready(plan(map)))).await?;
+        let control = &self.core.control;
+        // Also before other commands: a start with an older record would repeat its edits, and undo them.
+        let recorded = |planned: Result<Option<MetadataAction>, ChangeError>| async move {
+            let action = planned?;
+            conf_record::require(control, loading)
+                .await
+                .map(|()| action)
+                .map_err(ChangeError::Invalid)
+        };
+        Box::pin(metadata_change::commit(&self.core, |map| recorded(plan(map)))).await?;
+        if let Some(loaded) = loading {
+            conf_edits::record_loaded(&self.core, loaded.clone()).await;
+        }
         info!(client = %self.client.addr, user = %by.name.escape_ascii(), "users changed");
         Ok(())
     }

@@ -1,13 +1,14 @@
 //! Gives the cluster what was edited in the redis.conf of this node since it last applied the file, and then records the file.
 //!
-//! The record comes last, so a node that ends in between repeats the edits at its next start. Edited users apply at this
-//! node from its first map on, also while the controller has no majority.
+//! The file is recorded as unconfirmed before, so a node that ends in between repeats or reverts the edits at its next start.
+//! Edited users apply at this node from its first map on, also while the controller has no majority.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_command::acl::UserTable;
 use scatterhoard_ring::{ClusterMap, Feature, PersistenceMode, ReplicaCounts};
+use tokio::sync::SemaphorePermit;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -21,8 +22,6 @@ use crate::server::clients::login::refresh_users;
 use crate::server::context::ServerContext;
 use crate::server::errors::ErrorReply;
 
-/// Time that a start or `ACL LOAD` waits for the record. A disk or the controller may not respond at all.
-const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies the edits of a node that has become a member. After a short wait, this continues in the background.
@@ -46,27 +45,22 @@ async fn record_after(core: &Arc<ServerContext>, work: impl Future<Output = ()> 
     let guard = tried.clone().drop_guard();
     let task = Box::pin(async move {
         work.await;
-        let Err(error) = save(&own).await else { return drop(guard) };
+        let Err(error) = conf_record::save(&own.control, None).await else { return drop(guard) };
         drop(guard);
-        warn!(
-            error,
-            "cannot record the configuration file; the next start may miss or repeat its edits"
-        );
-        while save(&own).await.is_err() {
+        warn!(error, "the next start may miss or repeat the edits of the configuration file");
+        while conf_record::save(&own.control, None).await.is_err() {
             sleep(10 * RETRY_INTERVAL).await;
         }
     });
     let shutdown = core.shared.shutdown.clone();
     core.shared.tasks.spawn(async move { shutdown.run_until_cancelled(task).await.unwrap_or(()) });
-    let _continues = timeout(RECORD_TIMEOUT, tried.cancelled()).await;
+    let _continues = timeout(conf_record::TIMEOUT, tried.cancelled()).await;
 }
 
-async fn save(core: &ServerContext) -> Result<(), String> {
-    let _only_writer = core.shared.users.file_lock.acquire().await;
-    match core.shared.cluster_map.newest().and_then(|map| core.shared.users.record(&map)) {
-        Some(record) => conf_record::save(&core.control, &record).await,
-        None => Ok(()),
-    }
+/// Waits until no other task gives the cluster users of the file.
+pub(super) async fn lock_file(core: &ServerContext) -> Result<SemaphorePermit<'_>, ErrorReply> {
+    let permit = timeout(core.shared.config.write_timeout, core.shared.users.file_lock.acquire());
+    permit.await.ok().and_then(Result::ok).ok_or(ErrorReply::ClusterDown)
 }
 
 async fn apply_all(core: Arc<ServerContext>) {
@@ -82,6 +76,7 @@ async fn apply_all(core: Arc<ServerContext>) {
             mode = retry_of(&core, wanted).await;
         }
         if has_users && mode.is_none() && commit_minimum(&core).await.is_ok() {
+            core.shared.users.confirm_settings();
             return;
         }
         sleep(RETRY_INTERVAL).await;
@@ -123,11 +118,11 @@ pub(super) async fn commit_users(core: &ServerContext) -> Result<(), ChangeError
     if !users.has_edits() {
         return Ok(());
     }
-    let permit = timeout(core.shared.config.write_timeout, users.file_lock.acquire()).await;
-    let _only_writer = permit.map_err(|_| ErrorReply::ClusterDown)?;
+    let _only_writer = lock_file(core).await?;
     if !users.has_edits() {
         return Ok(());
     }
+    conf_record::require(&core.control, None).await.map_err(ChangeError::Invalid)?;
     let plan = |map: Arc<ClusterMap>| {
         let (table, replaces) = (users.with_edits(&map), map.users.epoch);
         if table == UserTable::decode(&map.users.encoded) {
