@@ -1,5 +1,6 @@
 """The URL of a node, with the options that redis-py defines for it."""
 
+import re
 import ssl
 from dataclasses import dataclass
 from typing import Any
@@ -34,8 +35,16 @@ class Address:
     def __hash__(self) -> int:
         return hash(self.label)
 
+    @property
+    def is_memory(self) -> bool:
+        return self.label.startswith("memory://")
+
     @staticmethod
     def parse(url: str) -> "Address":
+        if url.startswith("memory://"):
+            if not (parts := re.fullmatch(r"(memory://[\w.-]*)(?:/([0-9]*))?", url)):
+                raise ValueError("memory:// takes only a name and a database, as in memory://test/1")
+            return Address(parts[1], int(parts[2] or 0), False, {})
         url = url if "://" in url else f"redis://{url}"
         options: dict[str, Any] = parse_url(url)  # type: ignore[no-untyped-call]
         options.pop("connection_class", None)

@@ -11,6 +11,7 @@ from ._functions import FunctionKeys, FunctionNames, return_type
 from ._interruption import raise_interruption
 from ._keys import Key, encode_key
 from ._loading import Core, Loader
+from ._memory import NearMemory
 from ._methods import Invalidation, Method
 from ._near import NearCache
 from ._process import Encoded, Process
@@ -62,7 +63,8 @@ class BaseCache(Generic[V]):
     def _add_core(self, runtime: Runtime, near: NearCache | None = None) -> Core:
         process, cores = self._state()
         if near is None:
-            near = NearCache(self._settings.near_bytes, self._settings.max_staleness, process.stats)
+            kind = NearMemory if self._settings.is_memory else NearCache
+            near = kind(self._settings.near_bytes, self._settings.max_staleness, process.stats)
         return cores.setdefault(runtime.scope, Core(self._settings, runtime, near, process))
 
     def _names(self, keys: Iterable[K]) -> dict[bytes, K]:

@@ -20,6 +20,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
+from . import _memory
 from ._address import Address
 from ._clock import monotonic
 from ._handshake import PROBE, log_in, prepare
@@ -324,7 +325,8 @@ class Channel:
 
     async def _open(self) -> Connection:
         address, timeout = self._address, self._route.timeout
-        connection = self._connection = await self._runtime.connect(address, timeout)
+        connection = _memory.Connection(address) if address.is_memory else await self._runtime.connect(address, timeout)
+        self._connection = connection
         await log_in(connection, address, timeout)
         self._sent_at = monotonic()
         self._prove(await prepare(connection, address, self.silence_max, is_tracked=self._route.is_tracked))

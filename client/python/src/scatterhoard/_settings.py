@@ -100,6 +100,9 @@ class Settings:
         self.addresses = [Address.parse(url) for url in ([urls] if isinstance(urls, str) else urls)]
         if len({address.database for address in self.addresses}) != 1:
             raise ValueError("a cache needs at least one address, and the same database in all")
+        self.is_memory = any(address.is_memory for address in self.addresses)
+        if self.is_memory and len(set(self.addresses)) > 1:
+            raise ValueError("memory:// must be the only address of a cache")
         self.databases = frozenset((address.label, address.database) for address in self.addresses)
         """Caches that have one of these in common have the same keys."""
         self.codec = options.get("codec", "msgpack")
