@@ -92,7 +92,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: hoard}
       containers:
         - name: hoard
-          image: hoard:0.1.2
+          image: hoard:0.1.3
           args: [node]
           env:
             - {name: HOARD_LISTEN, value: "0.0.0.0:6379"}

@@ -30,7 +30,7 @@ resources:
     # Also the default of the request. maxmemory is this, less 256Mi, divided by 1.8.
     memory: 2100Mi
 
-# `noeviction` if keys must not be evicted. `allkeys-adaptive` has more hits, but earlier releases do not start with it.
+# `noeviction` if keys must not be evicted. `allkeys-adaptive` has more hits, and needs release 0.1.2 or later.
 maxmemoryPolicy: allkeys-lru
 
 persistence:

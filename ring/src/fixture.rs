@@ -64,7 +64,8 @@ pub(crate) fn upgraded(mut map: ClusterMap) -> ClusterMap {
 
 /// The map, in the latest cluster version. All members have data folders.
 pub(crate) fn latest(mut map: ClusterMap) -> ClusterMap {
-    map.members.values_mut().for_each(|member| member.version = "0.1.2+v1-3.disk".to_owned());
+    let version = format!("{}+v1-{}.disk", env!("CARGO_PKG_VERSION"), ClusterVersion::LATEST);
+    map.members.values_mut().for_each(|member| member.version.clone_from(&version));
     map.versions = Versions::at(ClusterVersion::LATEST);
     map
 }

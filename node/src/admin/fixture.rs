@@ -32,7 +32,8 @@ pub(super) fn map(weights: &[u16], partitions_count: u16) -> ClusterMap {
 
 /// The map in the latest cluster version, without weights.
 pub(super) fn latest(mut map: ClusterMap) -> ClusterMap {
-    map.members.values_mut().for_each(|it| it.version = "0.1.2+v1-3".to_owned());
+    let version = format!("{}+v1-{}", env!("CARGO_PKG_VERSION"), ClusterVersion::LATEST);
+    map.members.values_mut().for_each(|it| it.version.clone_from(&version));
     map.versions = Versions::at(ClusterVersion::LATEST);
     map
 }

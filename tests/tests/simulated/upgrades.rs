@@ -35,15 +35,16 @@ fn upgrade(cluster: &mut Cluster, node: usize) -> bool {
 #[test]
 fn a_new_cluster_has_the_latest_version_and_refuses_the_old_release() {
     let mut cluster = Cluster::builder(3).build(1);
-    assert_eq!(cluster.versions(1), (3, 3));
+    let latest = ClusterVersion::LATEST.number();
+    assert_eq!(cluster.versions(1), (latest.into(), latest.into()));
     cluster.kill(3);
-    for old in [1, 2].map(ClusterVersion::new) {
+    for old in (1..latest).map(ClusterVersion::new) {
         cluster.install(3, old, None);
         cluster.restart(3);
         cluster.wait(5 * SECOND);
         let ProcessState::Refused(reason) = cluster.process_state(3) else { panic!("not refused") };
         assert!(
-            reason.contains(&format!("supports cluster versions up to {old}, not 3")),
+            reason.contains(&format!("supports cluster versions up to {old}, not {latest}")),
             "{reason}"
         );
     }
