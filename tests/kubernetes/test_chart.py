@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import tempfile
 import tomllib
@@ -17,7 +18,13 @@ ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "packaging/helm"
 EXAMPLE = "examples/kubernetes/hoard.yaml"
 EVERYTHING = ROOT / "tests/kubernetes/everything.yaml"
-VALUES = {
+RELEASED_VALUES = {
+    f"0.1.2 {name}": [f"--values={ROOT}/tests/recorded/0.1.2/chart/{name}.yaml"]
+    for name in ["generated-secrets", "existing-secrets"]
+}
+# Fields that no value sets: versions, checksums, probes, scripts, alerts, the dashboard, and the random secret.
+UNPROMISED = re.compile(r"/chart$|/version$|checksum/|Probe\.|\.command\.2$|\.groups\.|\.json$|\.data\.peers$")
+VALUES = RELEASED_VALUES | {
     "default": [],
     "everything": [f"--values={EVERYTHING}"],
     "one node": ["--set=replicaCount=1,cluster.minReplicas=1,persistence.enabled=false,resources.limits.memory=320Mi"],
@@ -31,8 +38,8 @@ VALUES = {
 }
 
 
-def helm(*arguments: str) -> subprocess.CompletedProcess[str]:
-    command = ["helm", *arguments[:1], "--set=image.repository=hoard", *arguments[1:], CHART]
+def helm(*arguments: str, chart: Path = CHART) -> subprocess.CompletedProcess[str]:
+    command = ["helm", *arguments[:1], "--set=image.repository=hoard", *arguments[1:], chart]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
@@ -41,8 +48,8 @@ def parse(text: str) -> dict[str, Object]:
     return {f"{it['kind']}/{it['metadata']['name']}": it for it in yaml.safe_load_all(text) if it}
 
 
-def render(*arguments: str, release: str = "cache") -> dict[str, Object]:
-    result = helm("template", release, *arguments)
+def render(*arguments: str, release: str = "cache", chart: Path = CHART) -> dict[str, Object]:
+    result = helm("template", release, *arguments, chart=chart)
     assert result.returncode == 0, result.stderr
     return parse(result.stdout)
 
@@ -59,6 +66,20 @@ def find_all(tree: Any, key: str) -> list[Any]:
     return [found for it in tree for found in find_all(it, key)] if isinstance(tree, list) else []
 
 
+def fields(tree: Any, path: str = "") -> dict[str, Any]:
+    """Returns the leaves by their paths. An item of a list is identified by its name, or else by its position."""
+    if isinstance(tree, list):
+        tree = {it.get("name", at) if isinstance(it, dict) else at: it for at, it in enumerate(tree)}
+    if not isinstance(tree, dict) or not tree:
+        return {path: tree}
+    return {name: leaf for key, it in tree.items() for name, leaf in fields(it, f"{path}.{key}").items()}
+
+
+def stateful_set(objects: dict[str, Object]) -> Object:
+    (found,) = (it for it in objects.values() if it["kind"] == "StatefulSet")
+    return found
+
+
 class ChartTest(unittest.TestCase):
     maxDiff = None
 
@@ -72,7 +93,7 @@ class ChartTest(unittest.TestCase):
         names = ["mine", *(it["spec"]["secretName"] for it in objects.values() if it["kind"] == "Certificate")]
         secrets = {name: container.secret(name, data) for name in names}
         secrets |= {it["metadata"]["name"]: it for it in objects.values() if it["kind"] == "Secret"}
-        pod = objects["StatefulSet/cache-scatterhoard"]["spec"]["template"]
+        pod = stateful_set(objects)["spec"]["template"]
         pod["metadata"]["name"] = "cache-scatterhoard-0"
         pod["metadata"]["labels"]["topology.kubernetes.io/zone"] = "zone-a"
         volumes = {it["name"]: it["secret"] for it in pod["spec"]["volumes"] if "secret" in it}
@@ -111,6 +132,20 @@ class ChartTest(unittest.TestCase):
                 titles = {"cluster": "redis, cluster", "any-key": "redis, any key", "gossip": "peers"}
                 for port, number in ports.items():
                     self.assertIn(f"{titles.get(port, port)} 0.0.0.0:{number}", summary)
+
+    def test_the_values_of_release_8e669a8_keep_their_effect(self) -> None:
+        archive = subprocess.check_output(["git", "archive", "8e669a8:packaging/helm"], cwd=ROOT)
+        subprocess.run(["tar", "--extract"], input=archive, cwd=self.folder, check=True)
+        defaults = {"default": ["--set=image.tag=0.1.2,auth.password=recorded"]}
+        for name, values in (RELEASED_VALUES | defaults).items():
+            with self.subTest(name):
+                released, current = render(*values, chart=self.folder), render(*values)
+                promised = {path: it for path, it in fields(released).items() if not UNPROMISED.search(path)}
+                found = fields(current)
+                changed = {path: (it, found.get(path)) for path, it in promised.items() if found.get(path) != it}
+                self.assertEqual(changed, {})
+                # Kubernetes also refuses additions to these fields.
+                self.assertEqual(*(stateful_set(it)["spec"] | {"template": None} for it in [released, current]))
 
     def test_maxmemory_follows_from_the_memory_limit(self) -> None:
         for memory, expected in {"2100Mi": "1024mb", "1.5Gi": "711mb", "4G": "1976mb", "1Ti": "582400mb"}.items():

@@ -148,7 +148,12 @@ pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
 fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("writable");
     for file in files(from) {
-        fs::copy(&file, to.join(file.file_name().expect("a name"))).expect("writable");
+        let copy = to.join(file.file_name().expect("a name"));
+        if file.is_dir() {
+            copy_folder(&file, &copy);
+        } else {
+            fs::copy(&file, copy).expect("writable");
+        }
     }
 }
 

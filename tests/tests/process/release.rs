@@ -17,6 +17,11 @@ pub(crate) const V0_1_0: Release =
     Release { number: "0.1.0", commit: "5078941", cluster_version: 1 };
 pub(crate) const V0_1_1: Release =
     Release { number: "0.1.1", commit: "5a03514", cluster_version: 2 };
+pub(crate) const V0_1_2: Release =
+    Release { number: "0.1.2", commit: "8e669a8", cluster_version: 3 };
+
+/// The releases whose data folders and backups are in `tests/recorded/`.
+pub(crate) const RECORDED: [Release; 2] = [V0_1_1, V0_1_2];
 
 impl Release {
     pub(crate) fn has(self, feature: Feature) -> bool {

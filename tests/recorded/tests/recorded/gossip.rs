@@ -110,23 +110,37 @@ async fn a_node_of_an_earlier_release_gets_the_texts_that_it_needs() {
 
 #[tokio::test(start_paused = true)]
 async fn encrypted_datagrams_of_0_1_1_are_read_and_answered() {
-    let mut transcript = Transcript::open("0.1.1/gossip.txt");
+    assert!(!replay_encrypted("0.1.1/gossip.txt").await.has_failed_disk);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_disk_of_0_1_2_is_seen() {
+    assert!(replay_encrypted("0.1.2/gossip.txt").await.has_failed_disk);
+}
+
+/// Returns the metadata of the sender.
+async fn replay_encrypted(recording: &str) -> NodeMeta {
+    let mut transcript = Transcript::open(recording);
     let mut blocks = transcript.blocks();
-    let sender = blocks.next().unwrap();
-    let cluster = ClusterId::new(u128::from_be_bytes(sender.bytes("cluster").try_into().unwrap()));
-    let node = NodeId::new(u64::from_be_bytes(sender.bytes("node").try_into().unwrap()));
+    let sender = blocks.next().expect("a sender");
+    let cluster =
+        ClusterId::new(u128::from_be_bytes(sender.bytes("cluster").try_into().expect("16 bytes")));
+    let node = NodeId::new(u64::from_be_bytes(sender.bytes("node").try_into().expect("8 bytes")));
     let net = Arc::new(MemoryNet::default());
-    let socket = net.bind_udp(addr(2)).await.unwrap();
+    let socket = net.bind_udp(addr(2)).await.expect("the address is free");
     let config = GossipConfig { cluster, ..config(1, Vec::new()) };
-    let gossip = Gossip::start_with_encryption(net, config, meta(1), || true).await.unwrap();
+    let gossip =
+        Gossip::start_with_encryption(net, config, meta(1), || true).await.expect("it starts");
     for block in blocks {
-        let millis = block.input().strip_prefix("after ").unwrap().parse().unwrap();
+        let millis =
+            block.input().strip_prefix("after ").expect("a pause").parse().expect("a number");
         sleep(Duration::from_millis(millis)).await;
-        socket.send_to(&block.bytes("datagram"), addr(1)).await.unwrap();
+        socket.send_to(&block.bytes("datagram"), addr(1)).await.expect("it is sent");
     }
     let seen = gossip.views().borrow().alive.get(&node).expect("it is alive").meta.clone();
     sender.check("labels", &format!("{} {} {}", seen.name, seen.zone, seen.version));
     let mut buffer = vec![0; 1 << 16];
-    let (length, _) = socket.recv_from(&mut buffer).await.unwrap();
+    let (length, _) = socket.recv_from(&mut buffer).await.expect("an answer");
     sender.check_bytes("answer", &buffer[..length]);
+    seen
 }

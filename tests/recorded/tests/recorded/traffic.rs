@@ -1,7 +1,7 @@
 //! Whole nodes of this build send the requests that nodes of 5078941 sent in the same situations, and give the same
 //! responses. This covers the senders, and the messages that have no codec of their own.
 
-mod version_2;
+mod scenarios;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

@@ -8,7 +8,7 @@ use scatterhoard_tests::process::{Cluster, tool};
 
 use super::{open, restore};
 use crate::import::contents::{Server, assert_same, text};
-use crate::release::{Release, V0_1_1};
+use crate::release::{RECORDED, Release};
 
 const LIBRARY: &str = "#!lua name=lib\nredis.register_function('seven', function() return 7 end)";
 
@@ -76,7 +76,7 @@ fn backup_of(release: Release) -> PathBuf {
 
 #[test]
 fn recorded_backups_are_restored() {
-    for dir in [recording_path("backup-1"), backup_of(V0_1_1)] {
+    for dir in RECORDED.map(backup_of).into_iter().chain([recording_path("backup-1")]) {
         let (old, new) = (Cluster::with_flags(1, &["--partitions", "2"]), Cluster::new(1));
         fill(&mut open(&old, 0));
         let out = restore(&new, &dir, &["--users"]).expect_success();

@@ -1,7 +1,8 @@
 //! Every release starts from the data folders of earlier ones. `tests/recorded/README.md` explains how to record one.
 //!
-//! Each recording has the data of [`fill`], of [`LATER`] and of [`Unfinished::writes`], which therefore never change.
+//! Each [`Recording`] has the data of [`fill`], of [`LATER`] and of [`Unfinished::writes`], which therefore never change.
 
+mod metadata;
 mod unfinished;
 
 use std::net::Ipv4Addr;
@@ -15,7 +16,7 @@ use self::unfinished::Unfinished;
 use super::{End, Stored, check, copy_folder, files};
 use crate::backup::recorded::{fill, recording_path};
 use crate::import::contents::{Server, assert_same};
-use crate::release::{Release, V0_1_1};
+use crate::release::{RECORDED, Release, V0_1_2};
 
 const LATER: [&str; 3] = ["SET later value", "RPUSH list b", "SREM tree m1"];
 
@@ -50,40 +51,47 @@ fn a_node_starts_from_a_folder_whose_files_continue_each_other() {
 #[test]
 fn a_node_starts_from_the_folder_of_each_mode_after_a_stop_and_after_a_kill() {
     let cases = ["always", "everysec", "snapshot"].map(|mode| [(mode, STOPPED), (mode, KILLED)]);
-    verify_all(V0_1_1, 1, cases.as_flattened());
+    verify_all(&RECORDED, 1, cases.as_flattened());
 }
 
 #[test]
 fn a_cluster_starts_from_the_folders_of_each_mode_after_a_stop() {
-    verify_all(V0_1_1, 3, &["always", "everysec", "snapshot"].map(|mode| (mode, STOPPED)));
+    verify_all(&RECORDED, 3, &["always", "everysec", "snapshot"].map(|mode| (mode, STOPPED)));
 }
 
 #[test]
 fn a_cluster_starts_from_the_folders_of_each_mode_after_a_kill() {
-    verify_all(V0_1_1, 3, &["always", "everysec", "snapshot"].map(|mode| (mode, KILLED)));
+    verify_all(&RECORDED, 3, &["always", "everysec", "snapshot"].map(|mode| (mode, KILLED)));
 }
 
 #[test]
 fn unfinished_moves_end_with_each_key_in_one_database() {
     let moment = Moment::KilledDuring(Unfinished::Moves);
-    verify_all(V0_1_1, 1, &[("always", moment), ("everysec", moment)]);
+    verify_all(&RECORDED, 1, &[("always", moment), ("everysec", moment)]);
+}
+
+#[test]
+fn unfinished_moves_are_read_from_the_excerpts_after_a_snapshot() {
+    verify_all(&[V0_1_2], 1, &[("snapshot", Moment::KilledDuring(Unfinished::Moves))]);
 }
 
 #[test]
 fn an_unfinished_reshape_loses_no_key() {
     let cases = [Unfinished::SealedReshape, Unfinished::DecidedReshape];
     for nodes_count in [1, 3] {
-        verify_all(V0_1_1, nodes_count, &cases.map(|it| ("always", Moment::KilledDuring(it))));
+        verify_all(&RECORDED, nodes_count, &cases.map(|it| ("always", Moment::KilledDuring(it))));
     }
 }
 
 /// Runs the cases at the same time, because a start mostly waits.
-fn verify_all(release: Release, nodes_count: usize, cases: &[(&'static str, Moment)]) {
+fn verify_all(releases: &[Release], nodes_count: usize, cases: &[(&'static str, Moment)]) {
     thread::scope(|scope| {
-        for &(mode, moment) in cases {
-            let recording = Recording { release, nodes_count, mode, moment };
-            let thread = thread::Builder::new().name(recording.name());
-            thread.spawn_scoped(scope, move || recording.verify()).expect("a thread starts");
+        for &release in releases {
+            for &(mode, moment) in cases {
+                let recording = Recording { release, nodes_count, mode, moment };
+                let thread = thread::Builder::new().name(recording.name());
+                thread.spawn_scoped(scope, move || recording.verify()).expect("a thread starts");
+            }
         }
     });
 }

@@ -1,4 +1,5 @@
-//! The traffic of cluster version 2: three nodes with data folders run `version_2.scenario`, as processes of 0.1.1 did.
+//! The traffic of later cluster versions: three nodes with data folders run `version_N.scenario`, as processes of the
+//! release with that version did.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,15 +13,19 @@ const SENTINEL: u16 = 26_379;
 /// Enough for a start or a reshape, and for the moves of replicas and leaders after it.
 const PAUSE: Duration = Duration::from_secs(6);
 
+/// The kinds of requests that each cluster version adds.
+const KINDS: [&str; 3] =
+    ["5078941/request-kinds.txt", "0.1.1/request-kinds.txt", "0.1.2/request-kinds.txt"];
+
 impl Cluster {
-    async fn start_with_folders(&mut self, folder: &Path, seed: u64) {
+    async fn start_with_folders(&mut self, folder: &Path, version: ClusterVersion, seed: u64) {
         let starts = (1..=3).map(async |number| {
             let config = Config {
                 join: (1..=3).map(|other| addr(other, PEER_PORT).to_string()).collect(),
                 sentinel: (number < 3).then(|| addr(number, SENTINEL)),
                 data_dir: Some(folder.join(number.to_string())),
                 fsync: Some(PersistenceMode::Always),
-                cluster_version_max: ClusterVersion::new(2),
+                cluster_version_max: version,
                 ..config(number)
             };
             (number, self.start(config, seed + u64::from(number)).await)
@@ -34,10 +39,12 @@ impl Cluster {
         join_all(self.nodes.drain(..).map(async |(_, node)| node.shutdown().await)).await;
     }
 
-    async fn run_scenario(&mut self, folder: &Path) {
+    async fn run_scenario(&mut self, folder: &Path, version: ClusterVersion) {
         let mut clients = BTreeMap::new();
         let mut id = String::new();
-        let path = scatterhoard_recorded::path("tests/recorded/traffic/version_2.scenario");
+        let path = scatterhoard_recorded::path(format!(
+            "tests/recorded/traffic/version_{version}.scenario"
+        ));
         for line in std::fs::read_to_string(path).expect("it exists").lines() {
             match line.split_once(' ').unwrap_or((line, "")) {
                 ("" | "#", _) => {}
@@ -52,7 +59,7 @@ impl Cluster {
                 ("restart", _) => {
                     clients.clear();
                     self.stop().await;
-                    self.start_with_folders(folder, 10).await;
+                    self.start_with_folders(folder, version, 10).await;
                 }
                 (name, rest) => {
                     let node = self.nodes["lfg".find(&name[..1]).expect(line)].0;
@@ -65,7 +72,8 @@ impl Cluster {
                         if !clients.contains_key(name) {
                             clients.insert(name.to_owned(), self.client(node, ANY_KEY).await);
                         }
-                        clients.get_mut(name).expect(line).call(&command.replace("$ID", &id)).await
+                        let pipeline = command.replace("$ID", &id).replace(" ; ", "\r\n");
+                        clients.get_mut(name).expect(line).call(&pipeline).await
                     };
                     assert!(reply.contains(expected), "{line}: {reply}");
                     if command == "CLIENT ID" {
@@ -88,19 +96,28 @@ impl Client {
 
 #[tokio::test(start_paused = true)]
 async fn nodes_exchange_the_messages_of_0_1_1_and_no_other_kinds() {
-    let folder = tempfile::tempdir().unwrap();
+    check(ClusterVersion::new(2), "0.1.1/traffic.txt").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_exchange_the_messages_of_0_1_2_and_no_other_kinds() {
+    check(ClusterVersion::new(3), "0.1.2/traffic.txt").await;
+}
+
+async fn check(version: ClusterVersion, recording: &str) {
+    let folder = tempfile::tempdir().expect("writable");
     let wall = Arc::new(SimulatedClock(Instant::now()));
     let mut cluster = Cluster { net: MemoryNet::default(), wall, nodes: Vec::new() };
-    cluster.start_with_folders(folder.path(), 0).await;
-    cluster.run_scenario(folder.path()).await;
+    cluster.start_with_folders(folder.path(), version, 0).await;
+    cluster.run_scenario(folder.path(), version).await;
     cluster.stop().await;
 
     let exchanges = cluster.net.exchanges();
-    Transcript::open("0.1.1/traffic.txt").blocks().for_each(|it| assert_occurs(it, &exchanges));
-    let mut kinds = ["5078941/request-kinds.txt", "0.1.1/request-kinds.txt"].map(Transcript::open);
+    Transcript::open(recording).blocks().for_each(|it| assert_occurs(it, &exchanges));
+    let mut kinds = Vec::from_iter(KINDS[..version.number().into()].iter().map(Transcript::open));
     let kinds = kinds.iter_mut().flat_map(Transcript::blocks).flat_map(|it| it.bytes("number"));
     let of_raft = 0x10..=0x1c;
     let known = BTreeSet::from_iter(kinds.chain(of_raft));
     let unknown = exchanges.iter().find(|it| !known.contains(&it.kind));
-    assert_eq!(unknown, None, "0.1.1 does not know this kind");
+    assert_eq!(unknown, None, "version {version} lacks this kind");
 }

@@ -1,0 +1,66 @@
+//! The records of release 0.1.2 that a start could ignore without losing a key. Each test shows the effect of one.
+
+use std::fs;
+use std::sync::Arc;
+
+use scatterhoard_replication::copy::{Folder, SystemDisk};
+use scatterhoard_ring::NodeId;
+use scatterhoard_tests::process::resp::Value;
+use scatterhoard_tests::process::{Cluster, runtime};
+use tempfile::TempDir;
+
+use super::start_on_copies;
+use crate::backup::recorded::recording_path;
+use crate::import::contents::{Server, text};
+use crate::persistence::{copy_folder, files};
+
+#[test]
+fn files_are_final_after_a_stop_and_not_after_a_kill() {
+    for (end, is_final) in [("stopped", true), ("killed", false)] {
+        for recorded in files(&recording_path(&format!("0.1.2/data/cluster-everysec-{end}"))) {
+            let copy = TempDir::new().unwrap();
+            copy_folder(&recorded, copy.path());
+            let copies = runtime().block_on(async {
+                let disk = Arc::new(SystemDisk::new(copy.path().to_owned()));
+                let folder = Folder::open(disk, NodeId::new(1)).await.unwrap();
+                folder.verify(Arc::default()).await.unwrap();
+                folder.copies(folder.map().as_deref()).unwrap()
+            });
+            let has_final = copies.iter().any(|file| file.info().is_final);
+            assert_eq!(has_final, is_final, "{}", recorded.display());
+        }
+    }
+}
+
+/// The clock of one process was in the year 2070. `token` is a fencing token of the release from the start of that year.
+#[test]
+fn fencing_tokens_stay_ahead_after_a_time_reset_and_after_a_start_on_a_full_disk() {
+    for name in ["0.1.2/data/single-always-time-reset", "0.1.2/data/single-always-full-disk"] {
+        let stored = start_on_copies(&files(&recording_path(name)));
+        let mut server = stored.open(0, 0);
+        let earlier: i64 = text(&server.run("GET token")).parse().unwrap();
+        let token = server.number("HOARD.SET lock me VERSION");
+        assert!(token > earlier, "{name}: {token} follows {earlier}");
+    }
+}
+
+/// The release took over the files of a Redis, ran `ACL SETUSER kept +set` and `SET k new`, and wrote such files itself.
+#[test]
+fn a_node_that_replaced_redis_recognizes_its_own_files_and_the_edits_of_its_redis_conf() {
+    let mut cluster = Cluster::new(0);
+    let dir = cluster.dir().join("redis");
+    copy_folder(&recording_path("0.1.2/takeover"), &dir);
+    let path = dir.join("redis.conf");
+    let edited = fs::read_to_string(&path).unwrap().replace("user removed", "user added");
+    fs::write(&path, format!("{edited}dir {dir:?}\n")).unwrap();
+    cluster.add_node(&["--config", path.to_str().unwrap()]);
+    cluster.wait_ready();
+
+    let mut server = Server::open(cluster.ports(0).any_key(), 0);
+    assert_eq!(server.run("GET k"), Value::bulk("new"));
+    let users = ["added", "default", "kept"].map(Value::bulk);
+    assert_eq!(server.run("ACL USERS"), Value::Array(users.to_vec()));
+    assert_eq!(server.run("ACL DRYRUN kept SET k v"), Value::ok());
+    server.run("SAVE");
+    assert!(!dir.join("redis-originals-2").exists(), "its own files count as those of Redis");
+}
