@@ -1,7 +1,7 @@
 """Operates the chart and the example in Kubernetes, while a client writes. No acknowledged write may be lost.
 
 Needs root, and its own namespaces for the network and for processes: see `scripts/test kubernetes`. HOARD_BIN and
-HOARD_RELEASED_BIN are the binaries of this release and of 5a03514. Logs and volumes stay in the empty folder OUT.
+HOARD_RELEASED_BIN are the binaries of this release and of 8e669a8. Logs and volumes stay in the empty folder OUT.
 """
 
 import contextlib
@@ -37,6 +37,7 @@ OUT = Path(os.environ["OUT"]).resolve()
 CHART = "packaging/helm"
 EXAMPLE = "examples/kubernetes/hoard.yaml"
 VERSION = yaml.safe_load((ROOT / CHART / "Chart.yaml").read_text())["appVersion"]
+RELEASED = "0.1.2"
 
 api: ControlPlane
 kubelet: Kubelet
@@ -51,7 +52,7 @@ def setUpModule() -> None:
     shell("ip link set lo up")
     cleanup = unittest.enterModuleContext(contextlib.ExitStack())
     api = ControlPlane(OUT / "control-plane", cleanup)
-    images = {"hoard:0.1.1": "HOARD_RELEASED_BIN", f"hoard:{VERSION}": "HOARD_BIN"}
+    images = {f"hoard:{RELEASED}": "HOARD_RELEASED_BIN", f"hoard:{VERSION}": "HOARD_BIN"}
     kubelet = Kubelet(api, {name: Path(os.environ[it]).resolve() for name, it in images.items()}, OUT / "pods", cleanup)
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     api.request("POST", "persistentvolumeclaims", {"metadata": {"name": "backups"}, "spec": spec})
@@ -192,12 +193,13 @@ class ChartTest(ClusterTest):
             self.refused("podLabels.a=b", "Only 3 of 5 pods are ready")
 
     def test_a_release_keeps_its_keys_from_installation_to_restore(self) -> None:
-        notes = self.install("cache", "image.tag=0.1.1,backup.enabled=true,backup.existingClaim=backups,backup.keep=2")
+        backups = "backup.enabled=true,backup.existingClaim=backups,backup.keep=2"
+        notes = self.install("cache", f"image.tag={RELEASED},{backups}")
         self.assertIn("redis://cache-scatterhoard.default.svc:7379", notes)
         self.start_writer()
         printed = shell(re.search(r"export REDISCLI_AUTH=.*", notes)[0] + '; echo -n "$REDISCLI_AUTH"')
         self.assertEqual(printed, self.writer.client.options["password"])
-        self.verify("install 0.1.1")
+        self.verify(f"install {RELEASED}")
 
         self.upgrade("image.tag=")
         self.verify("update")
@@ -352,7 +354,7 @@ class ExampleTest(ClusterTest):
         self.verify("create")
 
     def test_the_statefulset_of_5a03514_can_apply_the_example(self) -> None:
-        self.create(f"git show 5a03514:{EXAMPLE}")
+        self.create(f"git show 5a03514:{EXAMPLE} | sed s/hoard:0.1.1/hoard:{RELEASED}/")
         shell(f"kubectl apply -f {EXAMPLE}")
         self.verify("apply")
         self.assertEqual({it["zone"] for it in self.status()["members"]}, {"zone-0", "zone-1", "zone-2"})

@@ -1,12 +1,14 @@
 //! Upgrades from the real binaries of earlier releases.
 //!
-//! `rolling` and `all_at_once` have the scenarios, and the module of each release runs those that apply to it.
+//! `rolling`, `all_at_once` and `leadership` have the scenarios, and the module of each release runs those that apply to it.
 //! `UPGRADE_NODES="2 3 5"` sets the sizes of the clusters for rolling upgrades; the default is 3.
 
 mod all_at_once;
 mod data;
 mod from_5078941;
 mod from_5a03514;
+mod from_8e669a8;
+mod leadership;
 mod rolling;
 
 use std::net::SocketAddr;

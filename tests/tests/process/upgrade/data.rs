@@ -92,6 +92,19 @@ impl UsersAndMoves {
     }
 }
 
+/// Sends a command for several slots and a write of cluster version 3 through each node.
+pub(super) fn use_version_3(cluster: &Cluster) {
+    for addr in cluster.any_key_addrs() {
+        let port = addr.port();
+        // The bound makes a repetition harmless.
+        let increment = format!("INCREX first BYINT {port} UBOUND {port}");
+        let reply = call(addr, &[&format!("MSET first 0 second {port}"), &increment]);
+        assert!(matches!(reply, Value::Array(_)), "{reply:?}");
+        let expected = Value::Array(vec![Value::bulk(port.to_string()); 2]);
+        assert_eq!(call(addr, &["MGET first second"]), expected);
+    }
+}
+
 /// Splits or merges the partitions, and waits for the result.
 pub(super) fn reshape(cluster: &mut Cluster, node: usize, partitions_count: usize) {
     let http = cluster.ports(node).http().to_string();

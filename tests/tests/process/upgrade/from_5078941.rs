@@ -7,12 +7,17 @@ use scatterhoard_tests::process::Cluster;
 use scatterhoard_tests::process::client::Client;
 use scatterhoard_tests::process::resp::Value;
 
-use super::{complete_upgrade, rolling};
+use super::{complete_upgrade, leadership, rolling};
 use crate::release::V0_1_0;
 
 #[test]
 fn a_cluster_is_upgraded_under_load_with_a_kill_and_a_rollback() {
     rolling::under_load(V0_1_0, None);
+}
+
+#[test]
+fn both_releases_elect_each_other_transfer_the_leadership_and_replicate() {
+    leadership::in_both_directions(V0_1_0);
 }
 
 #[test]

@@ -1,11 +1,16 @@
 //! Upgrades from release 0.1.1, which has cluster version 2.
 
-use super::{all_at_once, rolling};
+use super::{all_at_once, leadership, rolling};
 use crate::release::V0_1_1;
 
 #[test]
 fn a_cluster_is_upgraded_under_load_with_a_kill_and_a_rollback() {
     rolling::under_load(V0_1_1, None);
+}
+
+#[test]
+fn both_releases_elect_each_other_transfer_the_leadership_and_replicate() {
+    leadership::in_both_directions(V0_1_1);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use scatterhoard_tests::process::resp::Value;
 use scatterhoard_tests::process::workload::{Mix, Workload};
 use scatterhoard_tests::process::{Cluster, hoard_path, wait_until};
 
-use super::data::{UsersAndMoves, read_data, reshape, write_data};
+use super::data::{UsersAndMoves, read_data, reshape, use_version_3, write_data};
 use super::{
     LATEST, TIMEOUT, assert_no_write_is_lost, assert_refused, complete_upgrade, refusal_by_folder,
 };
@@ -122,6 +122,9 @@ impl Upgrade<'_> {
         if self.release.has(Feature::Users) && self.release.has(Feature::KeyMoves) {
             self.users_and_moves.add(self.cluster);
             self.users_and_moves.verify(self.cluster);
+        }
+        if self.release.has(Feature::WholeRuns) && self.release.has(Feature::LaterWrites) {
+            use_version_3(self.cluster);
         }
         if self.release.has(Feature::Reshapes) {
             reshape(self.cluster, 0, partitions_count);
