@@ -99,7 +99,7 @@ def difference(value: Any, decoded: Any) -> Patch | None:
         return None if is_same else [kind.__name__, description]
     if is_same_kind and _is_record(kind):
         return _field_difference(_fields(value), _fields(decoded))
-    if is_same_kind and value == decoded:
+    if is_same_kind and value == decoded and repr(value) == repr(decoded):
         return None
     if isinstance(value, Enum | UUID) and _find_class(kind.__module__, kind.__qualname__) is kind:
         argument = value.value if isinstance(value, Enum) else str(value)

@@ -71,6 +71,7 @@ class FunctionKeys:
         is_plain = all(it.kind in (it.POSITIONAL_ONLY, it.POSITIONAL_OR_KEYWORD) for it in parameters)
         # Binding takes longer than a near hit, so the usual calls avoid it.
         self._names = tuple(self._signature.parameters) if is_plain else None
+        self._positional = [it for it in parameters if it.kind is it.POSITIONAL_ONLY]
         self._keywords = {it.name for it in parameters if it.kind is it.POSITIONAL_OR_KEYWORD}
         self._defaults = {it.name: it.default for it in parameters if it.default is not it.empty}
 
@@ -85,16 +86,24 @@ class FunctionKeys:
 
     def accepts(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
         try:
-            self._signature.bind(*args, **kwargs)
+            self._bind(args, kwargs)
         except TypeError:
             return False
         return True
 
     def apply(self, other: Callable[..., S], args: tuple[Any, ...], kwargs: dict[str, Any]) -> S:
         """Calls another function with the same arguments: with defaults, and by position where possible."""
+        bound = self._bind(args, kwargs)
+        return other(*bound.args, **bound.kwargs)
+
+    def _bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> inspect.BoundArguments:
+        # `bind` rejects a keyword for `**kwargs` that has the name of an omitted positional-only parameter.
+        omitted = self._positional[len(args) :]
+        if omitted and omitted[0].default is not inspect.Parameter.empty:
+            args = (*args, *[it.default for it in omitted])
         bound = self._signature.bind(*args, **kwargs)
         bound.apply_defaults()
-        return other(*bound.args, **bound.kwargs)
+        return bound
 
     def _arguments(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> tuple[Any, ...]:
         if self._names is not None and len(args) <= len(self._names):
@@ -103,8 +112,7 @@ class FunctionKeys:
                 given = self._defaults | kwargs
                 if all([name in given for name in rest]):
                     return (*args, *[given[name] for name in rest])
-        bound = self._signature.bind(*args, **kwargs)
-        bound.apply_defaults()
+        bound = self._bind(args, kwargs)
         return tuple(bound.arguments.values())
 
 

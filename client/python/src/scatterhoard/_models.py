@@ -8,7 +8,7 @@ import inspect
 import json
 import sys
 import typing
-from collections import Counter, OrderedDict
+from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable
 from types import GenericAlias
 from typing import Any
@@ -28,7 +28,12 @@ def has_model(annotation: Any) -> bool:
 def to_plain(value: Any) -> Any:
     if not is_model(type(value)):
         raise TypeError(f"objects of type {type(value).__qualname__} are not supported")
-    return value.model_dump(mode="json", by_alias=not _name_options(), round_trip=True, warnings=False)
+    dump = functools.partial(value.model_dump, by_alias=not _name_options(), round_trip=True, warnings=False)
+    try:
+        return dump(mode="json")
+    except UnicodeDecodeError:
+        # Bytes that are no text. A patch restores them.
+        return dump(mode="python")
 
 
 def from_plain(kind: Any, plain: Any) -> Any:
@@ -36,9 +41,10 @@ def from_plain(kind: Any, plain: Any) -> Any:
     if is_model(kind):
         return _validate(kind.model_validate_json, plain)
     origin = typing.get_origin(kind) or kind
-    if origin in (Counter, OrderedDict):
+    if origin in (Counter, OrderedDict, defaultdict):
         as_dict = GenericAlias(dict, (*typing.get_args(kind), Any, Any)[:2])
-        return origin(msgspec.convert(plain, as_dict, str_keys=True, dec_hook=from_plain))
+        items = msgspec.convert(plain, as_dict, str_keys=True, dec_hook=from_plain)
+        return defaultdict(None, items) if origin is defaultdict else origin(items)
     return plain
 
 

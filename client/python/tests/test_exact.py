@@ -1,0 +1,287 @@
+"""A cached function returns what the plain one returns: examples, and generated values and signatures."""
+
+import enum
+import inspect
+import itertools
+import json
+import os
+import subprocess
+import threading
+import types
+from collections import Counter, OrderedDict, defaultdict
+from dataclasses import InitVar, dataclass, field
+from datetime import UTC, datetime, time, timedelta, timezone
+from decimal import Decimal
+from typing import Any, NamedTuple
+from uuid import UUID, uuid4
+from zoneinfo import ZoneInfo
+
+import msgspec
+import pydantic
+import pytest
+from dateutil import tz
+from hypothesis import HealthCheck, given, settings
+from hypothesis import strategies as st
+from servers import ROOT
+
+from scatterhoard import Cache
+from scatterhoard._codec import Codec, Unreadable
+from scatterhoard._format import marker, stamped, wrap
+
+# The second 2:30 of that night.
+MOMENT = datetime(2031, 10, 26, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
+# With this variable, each run has other examples.
+EXAMPLES = int(os.environ.get("HOARD_TEST_EXAMPLES", "0"))
+generated = settings(
+    max_examples=EXAMPLES or 150,
+    derandomize=not EXAMPLES,
+    deadline=None,
+    database=None,
+    print_blob=True,
+    suppress_health_check=list(HealthCheck),
+)
+
+
+class Level(enum.IntEnum):
+    HIGH = 2
+
+
+class Access(enum.IntFlag):
+    READ, WRITE = 1, 2
+
+
+class Id(UUID):
+    pass
+
+
+class Names(list):
+    pass
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    cents: int
+    more: Any = None
+
+    def __post_init__(self):
+        object.__setattr__(self, "cents", self.cents * 6 // 5)
+
+
+@dataclass
+class Guarded:
+    def __post_init__(self):
+        self.lock = threading.Lock()
+
+
+@dataclass
+class Trail:
+    steps: list[str] = field(compare=False)
+
+    def __post_init__(self):
+        self.steps.append("made")
+
+
+@dataclass
+class Query:
+    text: InitVar[str]
+
+
+class Event(msgspec.Struct, frozen=True):
+    at: datetime
+
+
+class Span(NamedTuple):
+    start: datetime
+    hours: float
+
+
+class Book(pydantic.BaseModel, strict=True, frozen=True, extra="allow"):
+    title: str = pydantic.Field("", validation_alias="in", serialization_alias="out")
+    at: datetime | None = None
+    cover: bytes = b""
+    id: UUID = pydantic.Field(default_factory=uuid4)
+    _note: UUID = pydantic.PrivateAttr(default_factory=uuid4)
+
+    @pydantic.field_validator("title")
+    def mark(cls, title):
+        return title + "!"
+
+    @pydantic.computed_field
+    def state(self) -> str:
+        return f"{sorted(self.model_fields_set)} {self._note}"
+
+
+class Novel(Book):
+    pass
+
+
+class Login(pydantic.BaseModel):
+    site: pydantic.HttpUrl
+    password: pydantic.SecretStr | None = None
+
+
+@dataclass
+class Shelf:
+    books: dict[int, Book]
+
+
+RESTORED = [
+    (datetime, MOMENT),
+    (datetime, MOMENT.astimezone(timezone(timedelta(hours=-3), "BRT"))),
+    (time, time(7, tzinfo=timezone(timedelta(hours=9), "JST"))),
+    (dict[datetime, list[Event]], {MOMENT: [Event(MOMENT)] * 300}),
+    (frozenset[datetime], frozenset([MOMENT])),
+    (Span, Span(MOMENT, 1)),
+    (list[Offer], [Offer(1000, Level.HIGH)]),
+    (Trail, Trail([])),
+    (Any, [Counter("aab"), OrderedDict(b=1, a=2), defaultdict(list, a=[1]), Access(3)]),
+    (dict[str, Offer], defaultdict(None, a=Offer(5))),
+    (UUID, Id(int=1)),
+]
+MODELS = [
+    (Counter[int], Counter([1, 1])),
+    (OrderedDict[str, Decimal], OrderedDict(a=Decimal("1.0"))),
+    (defaultdict[str, set[int]], defaultdict(set, a={1})),
+    (list[Book] | None, [Book(**{"in": "Atlas", "other": 1}, at=MOMENT), Book(at=MOMENT.astimezone(UTC))]),
+    (Book, Book(cover=b"\xff")),
+    (Shelf, Shelf({1: Book()})),
+    (Login | pydantic.RootModel[list[int]], Login(site="http://a.example")),
+]
+
+
+def call_twice(kind, value, codec="msgpack"):
+    """Returns both results, and true if the second was cached."""
+    cache = Cache("memory://", uuid4().hex)
+    function = cache.cached(name="f", type=kind, codec=codec)(lambda: value)
+    return function(), function(), cache.stats().cluster_hits == 1
+
+
+@pytest.mark.parametrize("codec", ["msgpack", "json"])
+@pytest.mark.parametrize(("kind", "value"), RESTORED + MODELS)
+def test_a_value_comes_back_as_it_was(kind, value, codec):
+    assert repr(call_twice(kind, value, codec)) == repr((value, value, True))
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        *[(Any, it) for it in (Names(), defaultdict(lambda: 1), enum.IntEnum("Local", "A").A, iter([]), "\ud800")],
+        *[(type(it), it) for it in (Guarded(), Query("a"), Login(site="http://a.example", password="secret"))],
+        (datetime, MOMENT.replace(tzinfo=tz.gettz("Europe/Berlin"))),
+        (Book, Novel()),
+        (Any, Book()),
+        (Offer | Trail, Offer(1)),
+        (int, "text"),
+    ],
+)
+def test_any_other_value_is_not_cached_and_the_warning_names_a_way_out(kind, value, caplog):
+    first, second, is_cached = call_twice(kind, value)
+    (message,) = caplog.messages
+    assert first is second is value and not is_cached
+    assert "a result of f is not cached" in message and "your own codec" in message
+
+
+def test_a_program_can_supply_a_codec():
+    codec = types.SimpleNamespace(encode=lambda it: json.dumps(it).encode(), decode=lambda it: Names(json.loads(it)))
+    _, second, is_cached = call_twice(Any, Names("a" * 3000), codec)
+    assert (type(second), len(second), is_cached) == (Names, 3000, True)
+    with pytest.raises(TypeError, match="must return bytes"):
+        Cache("memory://", "a", codec=types.SimpleNamespace(encode=str, decode=str)).set(1, 1)
+
+
+def test_a_reader_may_have_another_type_than_the_writer():
+    assert repr(Codec("msgpack").decode(Codec("msgpack", Event).encode(Event(MOMENT)))) == repr({"at": MOMENT})
+    assert repr(Codec("msgpack", Event).decode(Codec("msgpack").encode({"at": MOMENT}))) == repr(Event(MOMENT))
+
+
+@pytest.mark.parametrize(
+    "patch",
+    [["instance", "builtins", "len", ["str", ""]], ["list", None, 2**40, {}], ["fields", {}], ["bytes", 2**40], 7],
+)
+def test_a_patch_that_does_not_fit_is_a_miss(patch):
+    with pytest.raises(Unreadable):
+        Codec("msgpack").decode(wrap(0x80, b"\x01", msgspec.msgpack.encode(patch)))
+
+
+@pytest.mark.parametrize("codec", ["msgpack", "json", "pickle"])
+def test_release_0_1_2_reads_new_values_as_it_reads_its_own(codec):
+    release = types.ModuleType("release")
+    exec(
+        subprocess.check_output(["git", "show", "8e669a8:client/python/src/scatterhoard/_codec.py"], cwd=ROOT),
+        vars(release),
+    )
+    for kind, value in RESTORED:
+        old, new = release.Codec(codec, kind), Codec(codec, kind)
+        for stored in new.encode(value), stamped(new.encode(value), [b"tag"]):
+            assert repr(old.decode(stored)) == repr(old.decode(old.encode(value)))
+            assert repr(new.decode(stored)) == repr(value)
+    with pytest.raises(release.Unreadable):
+        old.decode(marker(new.header, []))
+
+
+zones = st.sampled_from([None, UTC, MOMENT.tzinfo, ZoneInfo("Asia/Tokyo"), timezone(timedelta(seconds=-1))])
+leaves = st.one_of(
+    *(st.none(), st.booleans(), st.integers(), st.floats(), st.text(), st.binary(), st.uuids(), st.timedeltas()),
+    *(st.decimals(allow_nan=False), st.dates(), st.datetimes(timezones=zones), st.times(timezones=zones)),
+    st.sampled_from([Level.HIGH, Access(3)]),
+)
+typed_leaves = leaves.flatmap(lambda it: st.tuples(st.sampled_from([type(it), Any]), st.just(it)))
+mappings = st.sampled_from([dict, Counter, OrderedDict, lambda it: defaultdict(int, it)])
+
+
+def containers(parts):
+    """Pairs of an annotation and a value."""
+    return st.one_of(
+        parts.map(lambda it: (list[it[0]], [it[1]] * 2)),
+        st.lists(parts, max_size=3).map(lambda its: (tuple[*[it[0] for it in its]], tuple(it[1] for it in its))),
+        typed_leaves.map(lambda it: (set[it[0]], {it[1]})),
+        st.builds(lambda kind, key, it: (dict[key[0], it[0]], kind({key[1]: it[1]})), mappings, typed_leaves, parts),
+        st.tuples(st.just(Offer), st.builds(Offer, st.integers(), leaves)),
+        st.tuples(st.just(Book), st.builds(lambda at, it: Book(at=at, it=it), st.datetimes(timezones=zones), leaves)),
+    )
+
+
+@generated
+@given(st.recursive(typed_leaves, containers, max_leaves=6), st.sampled_from(["msgpack", "json"]))
+def test_generated_values_come_back_as_they_were(typed, codec):
+    assert list(map(repr, call_twice(*typed, codec)[:2])) == [repr(typed[1])] * 2
+
+
+@st.composite
+def signatures(draw):
+    parameter = inspect.Parameter
+    named = parameter.POSITIONAL_ONLY, parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY
+    kinds, required = sorted(draw(st.lists(st.sampled_from(named), max_size=3))), draw(st.integers(0, 3))
+    parameters = [
+        parameter("abc"[at], it, default=at if at >= required else parameter.empty) for at, it in enumerate(kinds)
+    ]
+    variadic = parameter("rest", parameter.VAR_POSITIONAL), parameter("more", parameter.VAR_KEYWORD)
+    parameters += [it for it in variadic if draw(st.booleans())]
+    return str(inspect.Signature(sorted(parameters, key=lambda it: it.kind)))[1:-1]
+
+
+arguments = st.sampled_from(
+    [0, 1, True, 1.0, "1", "1:1", None, (1,), [1], Level.HIGH, 2, MOMENT, MOMENT.astimezone(UTC)]
+)
+calls = st.tuples(st.lists(arguments, max_size=3), st.dictionaries(st.sampled_from("abcz"), arguments, max_size=2))
+
+
+@generated
+@given(signatures(), st.lists(calls, min_size=4, max_size=12))
+def test_generated_calls_have_the_results_of_the_plain_function(signature, calls):
+    cache = Cache("memory://", uuid4().hex)
+    names = {"__name__": "generated", "show": lambda it: json.dumps(it, sort_keys=True, default=repr), "cache": cache}
+    body = "return show({name: it if name == 'more' else repr(it) for name, it in locals().items() if name != 'self'})"
+    exec(f"def plain({signature}): {body}\nclass Shop:\n @cache.cached\n def f(self, {signature}): {body}", names)
+    plain = names["plain"]
+    names["Shop"].__module__ = __name__
+    for cached, (args, kwargs) in itertools.product([cache.cached(plain), dataclass(names["Shop"])().f], calls):
+        try:
+            expected = plain(*args, **dict(sorted(kwargs.items())))
+        except TypeError:
+            with pytest.raises(TypeError):
+                cached(*args, **kwargs)
+            continue
+        assert cached(*args, **kwargs) == expected and cached.invalidate(*args, **kwargs)
+        loads = cache.stats().loads
+        assert cached(*args, **kwargs) == cached(*args, **kwargs) == expected and cache.stats().loads == loads + 1
