@@ -51,11 +51,11 @@ class Link:
     def record_hit(self, near: NearCache) -> None:
         near.is_used = True
         # A child serves the near cache of its parent only until the inherited proofs expire.
-        if self.channel.process == process_identity():
+        if self._is_used():
             start_job(self._runtime, self._probing, self._probe_while_used, self._is_used)
 
     def _is_used(self) -> bool:
-        return any(near.is_used for near in self.channel.nears())
+        return self.channel.process == process_identity() and any(near.is_used for near in self.channel.nears())
 
     async def _probe_while_used(self) -> None:
         used_at = monotonic()

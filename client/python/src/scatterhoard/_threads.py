@@ -17,7 +17,7 @@ from ._address import Address
 from ._clock import monotonic
 from ._interruption import raise_interruption
 from ._resp import Command, Parser, Reply, pack
-from ._runtime import LoaderCall
+from ._runtime import LoaderCall, process_identity
 from .errors import InDoubt
 
 T = TypeVar("T")
@@ -65,6 +65,7 @@ class Connection:
         link.setblocking(False)
         self._socket = link
         self._label = label
+        self._process = process_identity()
         self._parser = Parser()
         self._unsent = memoryview(b"")
         # The handlers of `atexit` may still use their caches.
@@ -82,6 +83,9 @@ class Connection:
         return bool(poll.poll(1000 * timeout))
 
     def receive(self) -> list[Reply]:
+        # Unlike threads, waiting greenlets continue in a child.
+        if self._process != process_identity():
+            raise InDoubt("the call began before a fork")
         try:
             data = self._socket.recv(RECEIVE_BYTES_MAX)
         except OSError as error:
@@ -95,7 +99,8 @@ class Connection:
     def close(self) -> None:
         # Ends the connection also if a child has inherited the socket.
         try:
-            self._socket.shutdown(socket.SHUT_RDWR)
+            if self._process == process_identity():
+                self._socket.shutdown(socket.SHUT_RDWR)
         except OSError as error:
             raise_interruption(error)
         finally:
