@@ -159,6 +159,6 @@ def test_a_cancellation_at_any_point_keeps_no_lease_and_loses_no_write(node, nam
 
 
 def test_the_timeout_of_a_greenlet_fails_no_other(node, name):
-    pytest.importorskip("gevent", reason="`matrix.sh --long` installs it")
+    pytest.importorskip("gevent", reason="`scripts/test --long python` installs it")
     command = [sys.executable, ROOT / "client/python/tests/greenlets.py", node.url(), name]
     subprocess.run(command, env=os.environ | {"PYTHONPATH": str(ROOT / "client/python/src")}, check=True)

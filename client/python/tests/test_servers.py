@@ -1,5 +1,6 @@
 """Settings, wrong servers, users and TLS."""
 
+import random
 import subprocess
 
 import pytest
@@ -127,6 +128,9 @@ def test_tls_and_unix_sockets_work_and_certificates_are_checked(connect, secure)
     cache = connect(f"rediss://127.0.0.1:{port}?ssl_ca_certs={folder}/crt", near_bytes=1 << 20)
     cache.set(1, "value")
     assert near_hit(cache, lambda: cache.get(1)) == connect(f"unix://{folder}/socket").get(1) == "value"
+    large = random.randbytes(8 << 20)
+    cache.set(2, large)
+    assert connect(f"rediss://localhost:{port}?ssl_cert_reqs=none").get(2) == large
     for url in f"rediss://127.0.0.1:{port}", f"rediss://localhost:{port}?ssl_ca_certs={folder}/crt":
         with pytest.raises(WrongServer, match="certificate"):
             connect(url).get_or_load(1, never)
