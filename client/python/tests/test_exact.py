@@ -20,6 +20,7 @@ import msgspec
 import pydantic
 import pytest
 from dateutil import tz
+from freezegun import freeze_time
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from servers import ROOT
@@ -179,6 +180,14 @@ def test_any_other_value_is_not_cached_and_the_warning_names_a_way_out(kind, val
     (message,) = caplog.messages
     assert first is second is value and not is_cached
     assert "a result of f is not cached" in message and "your own codec" in message
+
+
+def test_the_dates_of_frozen_time_are_cached():
+    with freeze_time("2030-01-01"):
+        now = datetime.now(MOMENT.tzinfo)
+        for kind, value in (Any, now), (type(MOMENT), datetime.now()), (datetime, now), (type(now.date()), now.date()):
+            _, second, is_cached = call_twice(kind, value)
+            assert (str(second), is_cached) == (str(value), True)
 
 
 def test_a_program_can_supply_a_codec():

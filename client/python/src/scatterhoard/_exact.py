@@ -24,10 +24,12 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
+from ._clock import real_class
 from ._models import is_model
 
 Patch: TypeAlias = list[Any]
 
+DATE, DATETIME = real_class(dates.date), real_class(dates.datetime)
 # In place of a part that the decoded value lacks.
 MISSING = object()
 
@@ -64,7 +66,7 @@ def _create_moment(kind: Any, description: list[Any]) -> Any:
 
 
 # Equal values of one of these types cannot be told apart.
-SIMPLE = frozenset({type(None), bool, int, str, bytes, UUID, dates.date})
+SIMPLE = frozenset({type(None), bool, int, str, bytes, UUID, DATE})
 LEAVES: dict[type, Leaf] = {
     type(None): Leaf(lambda _: None, lambda _: None),
     bool: Leaf(bool, bool),
@@ -76,8 +78,8 @@ LEAVES: dict[type, Leaf] = {
     Decimal: Leaf(str, Decimal),
     UUID: Leaf(str, UUID),
     type(Path()): Leaf(str, Path),
-    dates.date: Leaf(str, dates.date.fromisoformat),
-    dates.datetime: Leaf(_describe_moment, functools.partial(_create_moment, dates.datetime)),
+    DATE: Leaf(str, DATE.fromisoformat),
+    DATETIME: Leaf(_describe_moment, functools.partial(_create_moment, DATETIME)),
     dates.time: Leaf(_describe_moment, functools.partial(_create_moment, dates.time)),
     dates.timedelta: Leaf(lambda it: [it.days, it.seconds, it.microseconds], lambda it: dates.timedelta(*it)),
 }
@@ -93,10 +95,11 @@ def difference(value: Any, decoded: Any) -> Patch | None:
         return None
     if kind in COLLECTIONS:
         return _collection_difference(value, decoded)
+    kind = kind if is_same_kind else real_class(kind)
     if leaf := LEAVES.get(kind):
         description = leaf.describe(value)
-        is_same = is_same_kind and description == leaf.describe(decoded) and not _has_foreign_zone(value, decoded)
-        return None if is_same else [kind.__name__, description]
+        is_same = kind is type(decoded) and description == leaf.describe(decoded)
+        return None if is_same and not _has_foreign_zone(value, decoded) else [kind.__name__, description]
     if is_same_kind and _is_record(kind):
         return _field_difference(_fields(value), _fields(decoded))
     if is_same_kind and value == decoded and repr(value) == repr(decoded):

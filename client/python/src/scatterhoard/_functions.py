@@ -18,6 +18,7 @@ from types import ModuleType, SimpleNamespace
 from typing import Any, Concatenate, ParamSpec, Protocol, Self, TypeVar, overload
 from uuid import UUID
 
+from ._clock import real_class
 from ._keys import encode_key, escape
 from ._models import is_model
 
@@ -28,7 +29,7 @@ R_co = TypeVar("R_co", covariant=True)
 I_co = TypeVar("I_co", covariant=True)
 
 # A `datetime` is also a `date`.
-MOMENTS = datetime, date, time
+MOMENTS = real_class(datetime), real_class(date), time
 
 
 class CachedMethod(Protocol[P, R_co, I_co]):

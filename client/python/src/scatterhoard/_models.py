@@ -1,4 +1,4 @@
-"""The hooks of msgspec for pydantic models, and for the dicts of `collections`.
+"""The hooks of msgspec for pydantic models, the dicts of `collections`, and the dates of frozen time.
 
 pydantic is never imported here: a program that has a model has imported it.
 """
@@ -15,6 +15,8 @@ from typing import Any
 
 import msgspec
 
+from ._clock import real_class
+
 
 def is_model(kind: Any) -> bool:
     base = getattr(sys.modules.get("pydantic.main"), "BaseModel", None)
@@ -26,6 +28,8 @@ def has_model(annotation: Any) -> bool:
 
 
 def to_plain(value: Any) -> Any:
+    if (kind := real_class(type(value))) is not type(value):
+        return kind.fromisoformat(value.isoformat())
     if not is_model(type(value)):
         raise TypeError(f"objects of type {type(value).__qualname__} are not supported")
     dump = functools.partial(value.model_dump, by_alias=not _name_options(), round_trip=True, warnings=False)
@@ -40,6 +44,8 @@ def from_plain(kind: Any, plain: Any) -> Any:
     """msgspec checks the type of the result."""
     if is_model(kind):
         return _validate(kind.model_validate_json, plain)
+    if real_class(kind) is not kind:
+        return msgspec.convert(plain, real_class(kind))
     origin = typing.get_origin(kind) or kind
     if origin in (Counter, OrderedDict, defaultdict):
         as_dict = GenericAlias(dict, (*typing.get_args(kind), Any, Any)[:2])
