@@ -109,6 +109,19 @@ def test_a_handler_can_use_the_cache_that_it_has_interrupted(relay, name):
     assert (seen, cache.get(1)) == ([True, None, "inner"], None)
 
 
+def test_a_handler_can_wait_for_a_thread_that_uses_the_cache(relay, name):
+    def handler(*_):
+        relay.hold_after = None
+        in_thread(cache.set, 2, "written").result(PATIENCE)
+
+    cache = Cache(relay.url, name, timeout=2)
+    cache.set(1, "value")
+    relay.hold_after = b"HOARD.GET"
+    interrupt_when(lambda: b"HOARD.GET" in relay.requests and not time.sleep(0.2))
+    with handling(handler):
+        assert (cache.get(1), cache.get(2)) == ("value", "written")
+
+
 @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
 @pytest.mark.parametrize("threads", [0, 2])
 def test_signals_at_any_point_fail_no_other_call(cache, threads):

@@ -9,10 +9,11 @@ load leases and the near caches.
 
 The interruption of a caller fails no other. Tasks and greenlets are interrupted while they wait, and the next caller
 continues there. A signal can interrupt the main thread anywhere, and then the connection is given up. So that thread
-never handles the requests of others.
+never handles the requests of others. If a slow handler keeps it from ending a wait, another thread takes its turn.
 """
 
 import itertools
+import math
 import random
 import threading
 import weakref
@@ -40,6 +41,10 @@ class Unreachable(NotDone):
     """The last attempt to connect has failed for each address."""
 
 
+class _LostTurn(Exception):
+    pass
+
+
 class Request:
     __slots__ = (
         "commands",
@@ -51,6 +56,7 @@ class Request:
         "on_reply",
         "replies",
         "signal",
+        "waits_until",
     )
 
     def __init__(
@@ -70,6 +76,8 @@ class Request:
         self.replies: list[Reply] = []
         self.signal: Signal | None = None
         self.gets_signals = False
+        self.waits_until = math.inf
+        """Finite while its caller waits for the connection, and has no unprocessed data."""
         self.is_done = False
         self.is_abandoned = False
 
@@ -93,7 +101,6 @@ class Channel:
         self._addresses = itertools.cycle(spread(route.addresses))
         self._address = route.addresses[0]
         self._sent_at = 0.0
-        self._is_waiting = False
         # True while the node owes a reply for more than one timeout.
         self._is_overdue = False
         self._rejected_since: float | None = None
@@ -114,8 +121,9 @@ class Channel:
         try:
             with self._lock:
                 self._unsent[request] = None
-            if await self._wait_for_turn(request, deadline):
-                await self._take_turn(request, deadline)
+            while await self._wait_for_turn(request, deadline):
+                if await self._take_turn(request, deadline):
+                    break
             error = self._leave(request)
         # Not `finally`, because `_leave` may be interrupted too.
         except BaseException:
@@ -142,14 +150,20 @@ class Channel:
             with self._lock:
                 if request.is_done:
                     return False
-                if self._turn is None and (not request.gets_signals or self._next_caller() is request):
-                    self._turn = request
+                if self._is_free_for(request):
+                    self._turn, request.waits_until = request, math.inf
                     return True
                 signal = request.signal = self._runtime.signal()
-            if not await signal.wait(max(deadline - monotonic(), self._route.timeout / 4)) and (
-                self._is_overdue or monotonic() > deadline + self.silence_max
+            timeout = self._route.timeout
+            if not await signal.wait(min(max(deadline - monotonic(), timeout / 4), timeout)) and (
+                monotonic() > deadline + (0 if self._is_overdue else self.silence_max)
             ):
                 return False
+
+    def _is_free_for(self, request: Request) -> bool:
+        if self._turn is None:
+            return not request.gets_signals or self._next_caller() is request
+        return self._turn.gets_signals and monotonic() > self._turn.waits_until
 
     def _next_caller(self) -> Request | None:
         last_choice = None
@@ -160,23 +174,26 @@ class Channel:
                 last_choice = request
         return last_choice
 
-    async def _take_turn(self, request: Request, deadline: float) -> None:
-        self._is_waiting = False
+    async def _take_turn(self, request: Request, deadline: float) -> bool:
+        """Returns false if another caller has taken it."""
         try:
             try:
                 if self._in_flight:
-                    await self._receive(deadline)
+                    await self._receive(request, deadline)
                 is_next = request.commands and not request.is_done and not self._in_flight
                 if is_next and (connection := self._connection or await self._connect(deadline)):
                     self._send(connection, request)
-                    await self._receive(deadline)
+                    await self._receive(request, deadline)
             except Error as error:
                 self._disconnect(error)
+        except _LostTurn:
+            return False
         except BaseException:
-            if not self._is_waiting:
+            if request.waits_until == math.inf:
                 # A reply or a push may be lost.
                 self._disconnect(InDoubt("another caller was interrupted while it used the connection"))
             raise
+        return True
 
     def _leave(self, request: Request) -> Error | None:
         """Passes the turn on. Returns the error for a request that is not done. It may be repeated."""
@@ -222,20 +239,24 @@ class Channel:
                 commands.insert(0, PROBE)
         connection.send(commands)
 
-    async def _receive(self, deadline: float) -> None:
+    async def _receive(self, own: Request, deadline: float) -> None:
         """Reads replies until no request is in flight, or until the deadline if the node is overdue."""
-        assert self._connection
+        connection = self._connection
+        assert connection
         while self._in_flight:
             timeout = self._route.timeout
             if self._is_overdue:
                 # If this process was paused, the reply may be there already.
                 timeout = max(min(deadline, self.heard_at + self.silence_max) - monotonic(), 0.001)
-            self._is_waiting = True
-            is_ready = await self._connection.wait(timeout)
-            self._is_waiting = False
+            own.waits_until = monotonic() + timeout
+            is_ready = await connection.wait(timeout)
+            with self._lock:
+                if self._turn is not own:
+                    raise _LostTurn
+                own.waits_until = math.inf
             if is_ready:
                 self.heard_at, self._is_overdue = monotonic(), False
-                for reply in self._connection.receive():
+                for reply in connection.receive():
                     self._dispatch(reply)
                 continue
             if self._is_overdue and monotonic() >= self.heard_at + self.silence_max:

@@ -76,10 +76,13 @@ class Connection:
         self._flush()
 
     async def wait(self, timeout: float) -> bool:
+        # A thread that has taken the turn of this caller may have closed it.
+        if (number := self._socket.fileno()) < 0:
+            return True
         if not hasattr(select, "poll"):
-            return any(select.select([self._socket], [self._socket] if self._unsent else [], [], timeout))
+            return any(select.select([number], [number] if self._unsent else [], [], timeout))
         poll = select.poll()
-        poll.register(self._socket, select.POLLIN | select.POLLOUT if self._unsent else select.POLLIN)
+        poll.register(number, select.POLLIN | select.POLLOUT if self._unsent else select.POLLIN)
         return bool(poll.poll(1000 * timeout))
 
     def receive(self) -> list[Reply]:
