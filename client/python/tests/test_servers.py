@@ -136,3 +136,20 @@ def test_tls_and_unix_sockets_work_and_certificates_are_checked(connect, secure)
             connect(url).get_or_load(1, never)
     with pytest.raises(WrongServer, match="TLS"):
         connect(f"redis://127.0.0.1:{port}").get_or_load(1, never)
+
+
+def test_a_client_certificate_and_the_password_of_the_default_user_are_sent(connect, secure, tmp_path):
+    own, authority = tmp_path, secure[1]
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=app -keyout key -out crt"
+    signed = ["-CA", authority / "crt", "-CAkey", authority / "key", "-addext", "basicConstraints=CA:FALSE"]
+    subprocess.run([*request.split(), *signed], cwd=own, check=True)
+    flags = ["--tls-cert", authority / "crt", "--tls-key", authority / "key", "--tls-client-ca", authority / "crt"]
+    node = Node(own, 7, *flags, "--requirepass", "secret")
+    try:
+        until(node.is_ready)
+        url = f"127.0.0.1:{node.port}?ssl_ca_certs={authority}/crt&ssl_certfile={own}/crt&ssl_keyfile={own}/key"
+        assert connect(f"rediss://:secret@{url}").get(1) is None
+        with pytest.raises(WrongServer, match="password"):
+            connect(f"rediss://{url}").get(1)
+    finally:
+        node.kill()
