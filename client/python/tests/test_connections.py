@@ -87,6 +87,8 @@ def test_frozen_time_stops_no_timeout_and_no_proof(node, name, cache):
 def test_replies_may_arrive_in_any_pieces():
     data = b"*3\r\n$4\r\na\r\nb\r\n:-1\r\n*0\r\n>2\r\n+invalidate\r\n_\r\n%1\r\n$0\r\n\r\n:7\r\n-TRYAGAIN later\r\n"
     expected = [[b"a\r\nb", -1, []], [b"invalidate", None], {b"": 7}, NotDone("TRYAGAIN later")]
+    data += b"*4\r\n$5\r\nvalue\r\n$4\r\n\r\n:1\r\n:-1\r\n:20\r\n" * 2
+    expected += [[b"value", b"\r\n:1", -1, 20]] * 2
     for size in range(1, len(data) + 1):
         parser = Parser()
         replies = [it for start in range(0, len(data), size) for it in parser.feed(data[start : start + size])]

@@ -121,7 +121,9 @@ class Channel:
         try:
             with self._lock:
                 self._unsent[request] = None
-            while await self._wait_for_turn(request, deadline):
+                if self._turn is None and len(self._unsent) == 1 and not self._in_flight:
+                    self._turn = request
+            while self._turn is request or await self._wait_for_turn(request, deadline):
                 if await self._take_turn(request, deadline):
                     break
             error = self._leave(request)

@@ -251,13 +251,13 @@ class Cluster:
 
     async def _read(self, commands: Sequence[Command], timeout: float, on_read: OnReply) -> list[Reply]:
         """A key that a pending invalidation covers gets the reply `PENDING`."""
+        if not self._pending.may_cover_any():
+            return list(map(_without_marker, await self._call(commands, timeout, on_read=on_read)))
         self._start_retries()
         # The cluster may still have a value that is known to be old.
         sent = [command for command in commands if not self._pending.covering(command[1])]
-        if len(sent) < len(commands):
-            replies = dict(zip(sent, await self._call(sent, timeout, on_read=on_read), strict=True))
-            return [_without_marker(replies.get(command, PENDING)) for command in commands]
-        return list(map(_without_marker, await self._call(commands, timeout, on_read=on_read)))
+        replies = dict(zip(sent, await self._call(sent, timeout, on_read=on_read), strict=True))
+        return [_without_marker(replies.get(command, PENDING)) for command in commands]
 
     async def _call(
         self, commands: Sequence[Command], timeout: float, *, on_read: OnReply | None = None, is_repeatable: bool = True
@@ -280,7 +280,10 @@ class Cluster:
         self, commands: Sequence[Command], deadline: float, on_read: OnReply | None, is_repeatable: bool
     ) -> list[Reply]:
         replies = await self._channel.exchange(self._request(commands, on_read), deadline)
-        if not any([isinstance(reply, Error) for reply in replies]):
+        for reply in replies:
+            if isinstance(reply, Error):
+                break
+        else:
             self._record_success()
             return replies
         retried = Unavailable if is_repeatable else NotDone

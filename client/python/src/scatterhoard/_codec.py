@@ -120,6 +120,8 @@ def needs_type(choice: CodecName | CustomCodec) -> bool:
 
 
 def _decoder(module: Any, value_type: Any) -> Callable[[bytes], Any]:
+    # For `object`, msgspec would call the hook at each read.
+    value_type = Any if value_type is object else value_type
     try:
         decode: Callable[[bytes], Any] = module.Decoder(value_type, dec_hook=_models.from_plain).decode
     except TypeError:

@@ -194,7 +194,14 @@ class Core:
         """Returns a value or None for each of the names, which must differ. With `prefers_stored`, a value that was
         stored during the load replaces the result of the loader."""
         call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored)
-        if alone := [name for name in names if self._is_too_long(name, codec) or self._is_nested(name)]:
+        alone = []
+        for name in names:
+            if len(name) > KEY_BYTES_MAX:
+                self._warn_of_long_key(name, codec)
+                alone.append(name)
+            elif _outer_loads.get() and self._is_nested(name):
+                alone.append(name)
+        if alone:
             await self._load_alone(call, alone)
             names = [name for name in names if name not in call.values]
         while names:
@@ -213,27 +220,25 @@ class Core:
                 # After an exception. The callers that wait for a flight without an error try again.
                 for name in list(call.flights):
                     self._land(call, name)
+            if not joined:
+                break
             names = [name for name, flight in joined.items() if not await self._follow(call, name, flight)]
             if names and (alone := [name for name in names if joined[name].is_uncached]):
                 await self._load_alone(call, alone)
                 names = [name for name in names if name not in call.values]
         return call.values
 
-    def _is_too_long(self, name: bytes, codec: Codec) -> bool:
-        if len(name) > KEY_BYTES_MAX:
-            self.process.warn_once(
-                (codec.subject, "key"),
-                f"{codec.subject} is not cached: its key is too long, with {len(name)} of at most {KEY_BYTES_MAX} "
-                "bytes; use a hash of a large argument, as with `cached(key=...)`",
-            )
-        return len(name) > KEY_BYTES_MAX
+    def _warn_of_long_key(self, name: bytes, codec: Codec) -> None:
+        self.process.warn_once(
+            (codec.subject, "key"),
+            f"{codec.subject} is not cached: its key is too long, with {len(name)} of at most {KEY_BYTES_MAX} "
+            "bytes; use a hash of a large argument, as with `cached(key=...)`",
+        )
 
     def _is_nested(self, name: bytes) -> bool:
         """Returns true if a load of the key waits for the running code. Only the outermost load has the lease."""
-        if not (loads := _outer_loads.get()):
-            return False
         pid, databases = os.getpid(), self._settings.databases
-        count = sum(name in it.names for it in loads if it.pid == pid and it.databases & databases)
+        count = sum(name in it.names for it in _outer_loads.get() if it.pid == pid and it.databases & databases)
         if count > NESTED_LOADS_MAX:
             raise RecursionError(f"a loader of the cache {self._settings.name} keeps asking for its own key")
         return count > 0

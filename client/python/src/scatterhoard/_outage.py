@@ -100,6 +100,9 @@ class PendingInvalidations:
     def withdraw(self) -> None:
         _published.discard(self._reference)
 
+    def may_cover_any(self) -> bool:
+        return bool(self._deletes or self._broad or _published)
+
     def covering(self, name: bytes) -> list[Command]:
         """Returns the commands of this process that may remove the value of a key."""
         if not (self._deletes or self._broad or _published):

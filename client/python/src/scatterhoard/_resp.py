@@ -3,6 +3,7 @@
 The public interface of redis-py can neither deliver pushes in all its versions, nor continue an interrupted read.
 """
 
+import re
 from collections.abc import Sequence
 from typing import Any, TypeAlias
 
@@ -14,6 +15,9 @@ Reply: TypeAlias = Any
 
 TRANSIENT_CODES = ("CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "BUSY", "LOADING")
 BULK, INTEGER, ARRAY, PUSH, MAP, TEXT, NULL, ERROR = KINDS = b"$:*>%+_-"
+# The reply of `HOARD.GET` for a hit, before and after the value. They are faster than `_parse`.
+HIT_START = re.compile(rb"\*4\r\n\$5\r\nvalue\r\n\$(\d{1,10})\r\n")
+HIT_END = re.compile(rb"\r\n:(-?\d+)\r\n:(-?\d+)\r\n")
 
 
 class Push(list[Reply]):
@@ -36,7 +40,8 @@ def pack(commands: Sequence[Command]) -> bytes:
     parts = []
     for command in commands:
         parts.append(b"*%d\r\n" % len(command))
-        parts += [b"$%d\r\n%b\r\n" % (len(argument), argument) for argument in command]
+        for argument in command:
+            parts.append(b"$%d\r\n%b\r\n" % (len(argument), argument))
     return b"".join(parts)
 
 
@@ -57,7 +62,11 @@ class Parser:
         start = 0
         try:
             while start < len(data):
-                start = _parse(data, start, 1, replies)
+                if (head := HIT_START.match(data, start)) and (tail := HIT_END.match(data, head.end() + int(head[1]))):
+                    replies.append([b"value", data[head.end() : tail.start()], int(tail[1]), int(tail[2])])
+                    start = tail.end()
+                else:
+                    start = _parse(data, start, 1, replies)
         except _Incomplete as incomplete:
             self._pieces, self._missing_bytes = [data[start:]], incomplete.args[0] - len(data)
         return replies

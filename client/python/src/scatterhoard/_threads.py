@@ -2,6 +2,7 @@
 
 import _thread
 import contextvars
+import os
 import select
 import socket
 import ssl
@@ -17,7 +18,7 @@ from ._address import Address
 from ._clock import monotonic
 from ._interruption import raise_interruption
 from ._resp import Command, Parser, Reply, pack
-from ._runtime import LoaderCall, process_identity
+from ._runtime import LoaderCall
 from .errors import InDoubt
 
 T = TypeVar("T")
@@ -65,7 +66,7 @@ class Connection:
         link.setblocking(False)
         self._socket = link
         self._label = label
-        self._process = process_identity()
+        self._pid = os.getpid()
         self._parser = Parser()
         self._unsent = memoryview(b"")
         # The handlers of `atexit` may still use their caches.
@@ -87,7 +88,7 @@ class Connection:
 
     def receive(self) -> list[Reply]:
         # Unlike threads, waiting greenlets continue in a child.
-        if self._process != process_identity():
+        if self._pid != os.getpid():
             raise InDoubt("the call began before a fork")
         try:
             data = self._socket.recv(RECEIVE_BYTES_MAX)
@@ -102,7 +103,7 @@ class Connection:
     def close(self) -> None:
         # Ends the connection also if a child has inherited the socket.
         try:
-            if self._process == process_identity():
+            if self._pid == os.getpid():
                 self._socket.shutdown(socket.SHUT_RDWR)
         except OSError as error:
             raise_interruption(error)
@@ -193,13 +194,14 @@ class Semaphore:
 class Threads:
     def __init__(self, depth: int = 0) -> None:
         self.scope = depth
+        self._main_thread = threading.main_thread().ident
         self._reloads: set[threading.Thread] = set()
 
     def sibling(self) -> Self:
         return type(self)(self.scope)
 
     def gets_signals(self) -> bool:
-        return threading.get_ident() == threading.main_thread().ident
+        return threading.get_ident() == self._main_thread
 
     async def connect(self, address: Address, timeout: float) -> Connection:
         try:
