@@ -69,8 +69,9 @@ class Connection:
         self._pid = os.getpid()
         self._parser = Parser()
         self._unsent = memoryview(b"")
+        self._finalizer = weakref.finalize(self, link.close)
         # The handlers of `atexit` may still use their caches.
-        weakref.finalize(self, link.close).atexit = False
+        self._finalizer.atexit = False
 
     def send(self, commands: Sequence[Command]) -> None:
         self._unsent = memoryview(pack(commands))
@@ -101,6 +102,8 @@ class Connection:
         return self._parser.feed(data)
 
     def close(self) -> None:
+        # Python would ignore the exception of a signal that arrives in the finalizer.
+        self._finalizer.detach()
         # Ends the connection also if a child has inherited the socket.
         try:
             if self._pid == os.getpid():
