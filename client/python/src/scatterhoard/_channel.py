@@ -271,11 +271,11 @@ class Channel:
             raise NotDone(f"{self._address.label} reaches no leader")
 
     def _dispatch(self, reply: Reply) -> None:
-        if isinstance(reply, Push):
+        if type(reply) is Push:
             for near in self.nears() if reply[0] == b"invalidate" else ():
                 near.clear() if reply[1] is None else near.remove(reply[1])
             return
-        if not self._in_flight or isinstance(reply, NotLoggedIn):
+        if not self._in_flight or type(reply) is NotLoggedIn:
             raise InDoubt(f"{self._address.label} has ended the session")
         request = self._in_flight[0]
         command = request.commands[len(request.replies)]

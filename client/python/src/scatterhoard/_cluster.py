@@ -252,7 +252,7 @@ class Cluster:
     async def _read(self, commands: Sequence[Command], timeout: float, on_read: OnReply) -> list[Reply]:
         """A key that a pending invalidation covers gets the reply `PENDING`."""
         if not self._pending.may_cover_any():
-            return list(map(_without_marker, await self._call(commands, timeout, on_read=on_read)))
+            return [_without_marker(it) for it in await self._call(commands, timeout, on_read=on_read)]
         self._start_retries()
         # The cluster may still have a value that is known to be old.
         sent = [command for command in commands if not self._pending.covering(command[1])]
@@ -266,6 +266,8 @@ class Cluster:
         if not (self._has_joined or self._is_closed):
             self.link.join(self.near)
             self._has_joined = True
+        if len(commands) == 1 and self._breaker.allows_call(now := monotonic()):
+            return await self._retry(commands, now + timeout, on_read, is_repeatable)
         replies: list[Reply] = []
         for start in range(0, len(commands), BATCH_COMMANDS_MAX):
             batch = commands[start : start + BATCH_COMMANDS_MAX]

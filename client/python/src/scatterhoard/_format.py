@@ -72,7 +72,7 @@ def marker(header: int, tags: Iterable[bytes]) -> bytes:
 
 
 def is_marker(stored: bytes) -> bool:
-    return stored.startswith(MARKER_START, 1) and bool(stored[0] & ZSTD)
+    return stored[1:13] == MARKER_START and bool(stored[0] & ZSTD)
 
 
 def _stamp(tags: Iterable[bytes]) -> bytes:

@@ -15,6 +15,8 @@ Reply: TypeAlias = Any
 
 TRANSIENT_CODES = ("CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "BUSY", "LOADING")
 BULK, INTEGER, ARRAY, PUSH, MAP, TEXT, NULL, ERROR = KINDS = b"$:*>%+_-"
+# Formatting a number takes longer than looking it up.
+LENGTHS = [b"$%d" % length for length in range(256)]
 # The reply of `HOARD.GET` for a hit, before and after the value. They are faster than `_parse`.
 HIT_START = re.compile(rb"\*4\r\n\$5\r\nvalue\r\n\$(\d{1,10})\r\n")
 HIT_END = re.compile(rb"\r\n:(-?\d+)\r\n:(-?\d+)\r\n")
@@ -37,12 +39,15 @@ class _Incomplete(Exception):
 
 
 def pack(commands: Sequence[Command]) -> bytes:
-    parts = []
+    lines = []
     for command in commands:
-        parts.append(b"*%d\r\n" % len(command))
+        lines.append(b"*%d" % len(command))
         for argument in command:
-            parts.append(b"$%d\r\n%b\r\n" % (len(argument), argument))
-    return b"".join(parts)
+            length = len(argument)
+            lines.append(LENGTHS[length] if length < len(LENGTHS) else b"$%d" % length)
+            lines.append(argument)
+    lines.append(b"")
+    return b"\r\n".join(lines)
 
 
 class Parser:

@@ -68,13 +68,13 @@ class Connection:
         self._label = label
         self._pid = os.getpid()
         self._parser = Parser()
-        self._unsent = memoryview(b"")
+        self._unsent: bytes | memoryview = b""
         self._finalizer = weakref.finalize(self, link.close)
         # The handlers of `atexit` may still use their caches.
         self._finalizer.atexit = False
 
     def send(self, commands: Sequence[Command]) -> None:
-        self._unsent = memoryview(pack(commands))
+        self._unsent = pack(commands)
         self._flush()
 
     async def wait(self, timeout: float) -> bool:
@@ -116,7 +116,7 @@ class Connection:
     def _flush(self) -> None:
         try:
             while self._unsent and (count := self._socket.send(self._unsent)):
-                self._unsent = self._unsent[count:]
+                self._unsent = memoryview(self._unsent)[count:] if count < len(self._unsent) else b""
         except OSError as error:
             self._raise_unless_blocked(error)
 
