@@ -158,10 +158,10 @@ pub enum TraceEvent<'a> {
         /// The Raft group.
         group: GroupIncarnation,
     },
-    /// A leader selected keys for eviction.
+    /// A leader has selected a key for eviction.
     Evicted {
-        /// The Raft group.
-        group: GroupIncarnation,
+        /// The key.
+        key: &'a [u8],
     },
     /// A write was answered with `INDOUBT`.
     InDoubt {

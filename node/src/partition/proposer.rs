@@ -375,8 +375,8 @@ fn append_evictions(
     let (store, random) = (partition.store.lock(), &mut || core.shared.rng.next_u64());
     let victims = store.select_cold_victims((policy, score_min.unwrap_or(0)), slice, random, now);
     drop(store);
-    if !victims.is_empty() {
-        failpoints::emit(|| TraceEvent::Evicted { group: partition.group.spec().incarnation() });
+    for victim in &victims {
+        failpoints::emit(|| TraceEvent::Evicted { key: &victim.key });
     }
     let mut steps_count = 0;
     for victims in victims.chunk_by(|one, next| one.slot == next.slot) {

@@ -91,7 +91,9 @@ impl Partition {
                 reply.expect("a victim is in a slot of its store");
             }
         });
-        failpoints::emit(|| TraceEvent::Evicted { group: self.group.spec().incarnation() });
+        for Victim { key, .. } in &victims {
+            failpoints::emit(|| TraceEvent::Evicted { key });
+        }
         core.shared.stats.evicted(victims.len() as u64);
         core.memory.had_shortage.store(true, Ordering::Relaxed);
         let excess_bytes = self.memory.pressure().excess_bytes;

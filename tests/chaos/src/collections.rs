@@ -54,7 +54,7 @@ impl Collections {
     /// Selects the next operation. `element` must be unique. A write counts as in doubt until [`Self::settle`].
     pub fn draw(&self, rng: &mut StdRng, element: String) -> Action {
         let (index, prefix, command) = match rng.random_range(0..4) {
-            0 | 1 => (0, "list", self.draw_for_list(rng, element.into())),
+            0 | 1 => (0, "queue", self.draw_for_list(rng, element.into())),
             2 => (1, "set", draw_for_set(rng)),
             _ => (2, "sorted", draw_for_sorted_set(rng)),
         };

@@ -89,9 +89,23 @@ impl Appenders {
     /// If a transaction is not whole, or a write is lost without [permission](Self::allow_loss).
     #[track_caller]
     pub fn verify(&self, cluster: &mut Cluster) -> Duration {
+        self.verify_except(cluster, |_, _| false)
+    }
+
+    /// As [`Self::verify`], without the clients of a key that `is_removed` from its database by an eviction or a flush.
+    #[track_caller]
+    pub(super) fn verify_except(
+        &self,
+        cluster: &mut Cluster,
+        is_removed: impl Fn(u8, &str) -> bool,
+    ) -> Duration {
         self.wait_for_progress(cluster);
         let mut span_max = Duration::ZERO;
         for (client, keys) in CLIENTS.iter().enumerate() {
+            if keys.1.iter().any(|key| is_removed(keys.0.parse().expect("a number"), key)) {
+                cluster.count("appenders with removed keys");
+                continue;
+            }
             let (start, addresses) = (cluster.elapsed(), self.0.borrow().addresses.clone());
             let values = cluster.run(TEST_CLIENT_HOST, read(client, addresses));
             let is_whole = values.iter().all(|it| *it == values[0]);

@@ -104,8 +104,8 @@ pub struct Client {
     first: usize,
     /// If true, the client follows redirections and tries other nodes.
     follows_redirects: bool,
-    /// If true, the client uses `CLIENT TRACKING`.
-    tracks: bool,
+    /// The first commands on each connection.
+    setup: &'static [&'static [&'static str]],
     /// Number of push messages received.
     pushes_count: u64,
     connections: BTreeMap<SocketAddr, RedisConnection>,
@@ -131,7 +131,7 @@ impl Client {
             addrs: entries,
             first: 0,
             follows_redirects: true,
-            tracks: false,
+            setup: &[],
             pushes_count: 0,
             connections: BTreeMap::new(),
             recorder,
@@ -149,7 +149,13 @@ impl Client {
     /// nothing: it tests that push messages do not disturb anything.
     #[must_use]
     pub fn with_tracking(self) -> Self {
-        Self { tracks: true, ..self }
+        Self { setup: &[&["HELLO", "3"], &["CLIENT", "TRACKING", "ON"]], ..self }
+    }
+
+    /// Lets an any-key port answer reads from its near cache.
+    #[must_use]
+    pub fn with_near_reads(self) -> Self {
+        Self { setup: &[&["CLIENT", "NEAR", "ON"]], ..self }
     }
 
     /// Number of push messages received.
@@ -220,23 +226,17 @@ impl Client {
         replies.is_ok_and(|replies| matches!(replies[0], Value::Simple(_)))
     }
 
-    /// `FLUSHALL` on an any-key port. Recorded as one operation per key, all with the same outcome.
-    pub async fn flush_all(&mut self, keys: &[&'static str]) {
-        let begin =
-            |key: &&'static str| self.recorder.begin(self.number, Action::flush(*key), now());
-        let pending: Vec<_> = keys.iter().map(begin).collect();
+    /// `FLUSHALL` or `FLUSHDB` on an any-key port. Recorded for the empty key, which stands for all.
+    pub async fn flush(&mut self, command: &str) {
+        let pending = self.recorder.begin(self.number, Action::flush(""), now());
         let by = Instant::now() + TIMEOUT;
-        let request = encode_command(&["FLUSHALL"]);
-        let replies = self.call(self.addrs[self.first], &request, 1, by).await;
-        for pending in pending {
-            match &replies {
-                Ok(replies) if matches!(replies[0], Value::Simple(_)) => {
-                    pending.done(Answer::Done, now());
-                }
-                Err(Lost::Unsent(_)) => pending.refused(now()),
-                // Some partitions may have executed it.
-                Ok(_) | Err(Lost::Sent(_)) => pending.unknown(),
+        match self.call(self.addrs[self.first], &encode_command(&[command]), 1, by).await {
+            Ok(replies) if matches!(replies[0], Value::Simple(_)) => {
+                pending.done(Answer::Done, now());
             }
+            Err(Lost::Unsent(_)) => pending.refused(now()),
+            // Some partitions may have executed it.
+            Ok(_) | Err(Lost::Sent(_)) => pending.unknown(),
         }
     }
 
@@ -357,7 +357,7 @@ impl Client {
     ) -> Result<Vec<Value>, Lost> {
         let mut connection = match self.connections.remove(&to) {
             Some(connection) => connection,
-            None => connect(to, self.tracks, deadline).await.map_err(Lost::Unsent)?,
+            None => connect(to, self.setup, deadline).await.map_err(Lost::Unsent)?,
         };
         let replied = timeout_at(deadline, connection.exchange(requests, count)).await;
         self.pushes_count += connection.pushed().count() as u64;
@@ -374,16 +374,15 @@ impl Client {
 
 async fn connect(
     to: SocketAddr,
-    tracks: bool,
+    setup: &[&[&str]],
     deadline: Instant,
 ) -> Result<RedisConnection, String> {
     let by = deadline.min(Instant::now() + CONNECT_TIMEOUT);
     let connected = async {
         let mut connection = RedisConnection::open(to).await?;
-        if tracks {
-            let words = [&["HELLO", "3"][..], &["CLIENT", "TRACKING", "ON"]];
-            let requests = words.map(encode_command).concat();
-            let replies = connection.exchange(&requests, 2).await?;
+        if !setup.is_empty() {
+            let requests = Vec::from_iter(setup.iter().flat_map(|words| encode_command(words)));
+            let replies = connection.exchange(&requests, setup.len()).await?;
             if let Some(Value::Error(text)) =
                 replies.into_iter().find(|it| matches!(it, Value::Error(_)))
             {

@@ -10,7 +10,7 @@ mod replicas;
 mod reshapes;
 mod upgrades;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use scatterhoard_check::failure::Failure::{Divergence, Liveness};
+use scatterhoard_node::Sharding;
 use scatterhoard_node::settings::Config;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::Slot;
@@ -121,6 +122,18 @@ impl Cluster {
     }
 
     // Client requests.
+
+    /// The port that a node has at 6379: with `--standalone`, the any-key port. The test's client uses it.
+    #[must_use]
+    pub fn main_port(&self) -> Port {
+        if self.unsharded_number(0).is_some() { Port::AnyKey } else { Port::Cluster }
+    }
+
+    /// The number of a database of the main port in a status; `None` for the sharded one.
+    fn unsharded_number(&self, database: u8) -> Option<u64> {
+        let is_unsharded = database > 0 || self.config.any_key_database_0 == Sharding::Unsharded;
+        is_unsharded.then_some(database.into())
+    }
 
     /// `SET` by the test's client.
     pub fn set(&mut self, key: &str, value: &str) -> CommandResult {
@@ -478,9 +491,9 @@ impl Cluster {
         self.leaders_in(0, key)
     }
 
-    /// The same for a key of any database. Database 0 is the sharded one.
+    /// The same for a key of any database.
     pub fn leaders_in(&mut self, database: u8, key: &str) -> Vec<(usize, u64)> {
-        let database = (database > 0).then_some(database.into());
+        let database = self.unsharded_number(database);
         let slot = Slot::for_key(key.as_bytes()).number().into();
         let leads = |(node, status): (usize, Status)| {
             let partition = status.partition_in(database, slot)?;
@@ -508,9 +521,10 @@ impl Cluster {
     /// Returns the names of the voters of a key's partition, as reported by each node with a replica.
     pub fn voters_of(&mut self, key: &str) -> Vec<(usize, Vec<String>)> {
         let slot = Slot::for_key(key.as_bytes()).number().into();
+        let database = self.unsharded_number(0);
         let voters = |(node, status): (usize, Status)| {
             let partition =
-                status.partition_of(slot).filter(|partition| partition.keys.is_some())?;
+                status.partition_in(database, slot).filter(|partition| partition.keys.is_some())?;
             Some((node, partition.voters.into_iter().collect()))
         };
         self.statuses().into_iter().filter_map(voters).collect()
@@ -718,6 +732,19 @@ impl Cluster {
         let live =
             |process: ProcessId| self.hosts[process.host - 1].runs_process(process.process_number);
         self.invariants.tolerates_one_loss(live)
+    }
+
+    /// Returns true if the process of a node is the only voter of a group.
+    #[must_use]
+    pub fn is_sole_voter(&self, node: usize) -> bool {
+        let host = self.host(node);
+        self.invariants.has_sole_voter(|it| it.host == node && host.runs_process(it.process_number))
+    }
+
+    /// The times at which leaders have selected each key for eviction, in any database.
+    #[must_use]
+    pub fn evictions(&self) -> BTreeMap<Vec<u8>, Vec<Duration>> {
+        self.invariants.evictions()
     }
 
     /// Counts of the events that really occurred.

@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use scatterhoard_check::failure::Failure;
 use scatterhoard_replication::failpoints::{
@@ -69,6 +70,7 @@ struct State {
     invariants: Vec<Box<dyn Invariant>>,
     process_numbers: BTreeMap<usize, u64>,
     counts: Coverage,
+    evictions: BTreeMap<Vec<u8>, Vec<Duration>>,
     /// The host that last acknowledged a write. The next field: the host that last began a handover.
     acknowledged_by: Option<usize>,
     handed_over_by: Option<usize>,
@@ -102,6 +104,7 @@ impl Invariants {
             invariants: invariants(),
             process_numbers: BTreeMap::new(),
             counts: Coverage::default(),
+            evictions: BTreeMap::new(),
             acknowledged_by: None,
             handed_over_by: None,
             failing_core: None,
@@ -190,6 +193,15 @@ impl Invariants {
         self.0.borrow().memberships.tolerates_one_loss(is_live)
     }
 
+    /// Returns true if such a process is the only voter of a group.
+    pub(super) fn has_sole_voter(&self, is_such: impl Fn(ProcessId) -> bool) -> bool {
+        self.0.borrow().memberships.has_sole_voter(is_such)
+    }
+
+    pub(super) fn evictions(&self) -> BTreeMap<Vec<u8>, Vec<Duration>> {
+        self.0.borrow().evictions.clone()
+    }
+
     /// The host whose process has acknowledged a write since [`Self::reset_last_events`].
     pub(super) fn acknowledged_by(&self) -> Option<usize> {
         self.0.borrow().acknowledged_by
@@ -230,6 +242,9 @@ impl Observer for Invariants {
         match event {
             TraceEvent::Acknowledged { .. } => state.acknowledged_by = Some(host),
             TraceEvent::TransfersLeadership { .. } => state.handed_over_by = Some(host),
+            TraceEvent::Evicted { key } => {
+                state.evictions.entry(key.to_vec()).or_default().push(elapsed())
+            }
             _ => {}
         }
         let State {

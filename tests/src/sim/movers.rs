@@ -43,8 +43,8 @@ impl Mover {
         self.is_paused.set(is_paused);
     }
 
-    /// Ends the client, and checks the keys in a healthy cluster.
-    pub(super) fn verify(self, cluster: &mut Cluster) {
+    /// Ends the client, and checks the keys in a healthy cluster. Only a key that `is_removed` from database 0 may be missing.
+    pub(super) fn verify(self, cluster: &mut Cluster, is_removed: impl Fn(u8, &str) -> bool) {
         drop(self);
         cluster.wait(TIMEOUT);
         for key in KEYS {
@@ -54,7 +54,11 @@ impl Mover {
                 replies = it.send_once(1, &commands);
                 replies.lines().all(|reply| ["OK", "nil", key].contains(&reply))
             });
-            assert_eq!(replies.matches(key).count(), 1, "{Durability} {key} is {replies:?}");
+            let counts = usize::from(!is_removed(0, key))..=1;
+            assert!(
+                counts.contains(&replies.matches(key).count()),
+                "{Durability} {key} is {replies:?}"
+            );
         }
     }
 }

@@ -1,12 +1,10 @@
-//! The random run that combines all features, with outages of many nodes and lasting faults.
+//! Random runs that all have outages of many nodes and lasting faults.
 //!
 //! `COMBINED_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
 
-use scatterhoard_tests::sim::random_run;
-
 use crate::random::{check_run, run_campaign, seeds};
 
-/// Default number of runs: two for each mode. `scripts/test --long` executes more.
+/// Default number of runs. `scripts/test --long` executes more.
 const SEEDS_COUNT: u64 = 10;
 
 /// Events that must occur, unless there are fewer runs than the default.
@@ -49,5 +47,5 @@ fn runs_of_all_features_lose_no_write_and_a_healthy_majority_serves() {
 /// The test above runs this in separate processes.
 #[test]
 fn the_run_of_one_seed_passes() {
-    check_run(random_run::run_combined);
+    check_run("outages=true");
 }

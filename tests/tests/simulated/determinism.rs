@@ -76,7 +76,7 @@ fn scripted_trace(seed: u64) -> String {
 fn random_trace(seed: u64) -> String {
     getrandom::run_seeded(seed, move || {
         let trace = Trace::start(FILTER);
-        let result = random_run::run_random(seed);
+        let result = random_run::run_random(seed, "");
         format!(
             "{}{}\n{}\n{:?}\n",
             trace.text(),

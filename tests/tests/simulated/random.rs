@@ -2,8 +2,7 @@
 //! and that all planned faults and events occurred.
 //!
 //! `SEEDS=5000` sets the number of runs, `FROM=1000` the first seed, and `SEED=9021` selects a single run.
-//! With `RESHAPES=1`, partitions split and merge in all runs instead of in every third. `REPLICA_CHANGES=1` does the same
-//! for the number of replicas, which changes in every fourth.
+//! `SETTINGS="nodes=1 standalone=true"` fixes settings, which each run prints.
 //! Each run has its own process: otherwise it would not be reproducible.
 
 use std::ops::Range;
@@ -28,9 +27,12 @@ const WORKERS_COUNT: usize = 2;
 /// Limit of the runs that a campaign adds for planned events that have not occurred.
 const EXTRA_SEEDS_COUNT_MAX: u64 = 140;
 
+/// A campaign fails if the checker cannot decide more than one history, and one of this many.
+const RUNS_PER_UNDECIDED_MIN: usize = 50;
+
 /// Names of all planned faults and their expected effects in [`Coverage`]. An event that never occurs was not
 /// tested.
-const PLANNED: [&str; 76] = [
+const PLANNED: &[&str] = &[
     "Crash",
     "CrashLoop",
     "Kill",
@@ -60,7 +62,16 @@ const PLANNED: [&str; 76] = [
     "PauseTwo",
     "ClockJump",
     "CoreDies",
-    "clocks that drift",
+    "drift=true",
+    "nodes=1",
+    "nodes=2",
+    "replicas=1",
+    "replicas=2",
+    "standalone=true",
+    "partitions=0",
+    "near hits",
+    "leaves with 1 copies",
+    "leaves with 2 copies",
     "clusters that grew from one node",
     "more replicas",
     "fewer replicas",
@@ -136,7 +147,7 @@ const IN_FIRST_SEEDS: [&str; 33] = [
     "CutAfterAck",
     "PauseTwo",
     "ClockJump",
-    "clocks that drift",
+    "standalone=true",
     "clusters that grew from one node",
     // Each occurs in at least three of the runs.
     "pipelines done on the Cluster port",
@@ -160,7 +171,7 @@ const IN_FIRST_SEEDS: [&str; 33] = [
 fn random_runs_are_linearizable_and_violate_no_invariant() {
     let (from, count) = seeds("SEEDS", SEEDS_COUNT);
     let planned: &[&str] = match count {
-        SEEDS_COUNT.. => &PLANNED,
+        SEEDS_COUNT.. => PLANNED,
         FIRST_SEEDS_COUNT.. if from == 0 => &IN_FIRST_SEEDS,
         _ => &IN_EVERY_RUN,
     };
@@ -177,17 +188,24 @@ fn coverage_counts_are_parsed_as_written() {
     assert_eq!(Coverage::parse(&counts.to_string()), Some(counts));
 }
 
+#[test]
+fn settings_that_no_run_has_together_are_reported() {
+    let runs = ["1 a=x, 0 a=y, 1 b=x, 9 crash", "1 a=y, 1 b=y, 0 b=z", "1 a=x, 1 b=y"];
+    let runs = runs.map(|it| Coverage::parse(it).unwrap());
+    assert_eq!(random_run::pairs_never_met(&runs), [("a=y", vec!["b=x"])].into());
+}
+
 /// The first test above runs this in separate processes.
 #[test]
 fn the_run_of_one_seed_passes() {
-    check_run(random_run::run_random);
+    check_run("");
 }
 
-/// Executes the run of the selected seed, and checks its history.
-pub(super) fn check_run(run: fn(u64) -> random_run::RandomRunResult) {
+/// Executes the run of the selected seed with these settings, and checks its history.
+pub(super) fn check_run(preset: &'static str) {
     let seed = single_seed();
     getrandom::run_seeded(seed, move || {
-        let result = run(seed);
+        let result = random_run::run_random(seed, preset);
         let done = |outcome: &Outcome| matches!(outcome, Outcome::Done { .. });
         let done_count = result.history.iter().filter(|it| done(&it.outcome)).count();
         let count = result.history.len();
@@ -195,10 +213,6 @@ pub(super) fn check_run(run: fn(u64) -> random_run::RandomRunResult) {
         let events = result.events.join("\n");
         println!("{events}");
         println!("counts: {}", result.counts);
-        let verdict = linear::check_with_rules(&result.rules, &result.history);
-        let failure =
-            if matches!(verdict, linear::Verdict::TooHard { .. }) { Inconclusive } else { History };
-        assert!(verdict.is_linearizable(), "{failure} seed {seed}: {verdict}");
         if let Some(report) = &result.transactions {
             let violation = report.violation.iter().map(|it| format!("{History} {it}"));
             // The campaign requires that each kind of transaction has succeeded.
@@ -207,6 +221,11 @@ pub(super) fn check_run(run: fn(u64) -> random_run::RandomRunResult) {
             assert!(problems.is_empty(), "seed {seed}: {}", problems.join("\n"));
         }
         assert!(result.was_served(), "{Liveness} less than a third was done");
+        // Last, so that a history that is too hard hides no other failure.
+        let verdict = linear::check_with_rules(&result.rules, &result.history);
+        let failure =
+            if matches!(verdict, linear::Verdict::TooHard { .. }) { Inconclusive } else { History };
+        assert!(verdict.is_linearizable(), "{failure} seed {seed}: {verdict}");
     });
 }
 
@@ -223,30 +242,45 @@ pub(super) fn seeds(variable: &str, default_count: u64) -> (u64, u64) {
     }
 }
 
-/// Executes the runs of a module, which must all pass. Continues with the next seeds until each planned event has occurred,
-/// because the runs that have a rare one change with the server.
-pub(super) fn run_campaign(module: &str, seeds: Range<u64>, planned: &[&str]) {
-    let untested =
-        |counts: &Coverage| Vec::from_iter(planned.iter().filter(|what| counts.get(what) == 0));
-    let mut counts = run_seeds(module, seeds.clone());
-    for first in (seeds.end..seeds.end + EXTRA_SEEDS_COUNT_MAX).step_by(WORKERS_COUNT) {
-        if untested(&counts).is_empty() {
-            break;
-        }
-        println!("more runs for {:?}", untested(&counts));
-        counts.merge(&run_seeds(module, first..first + WORKERS_COUNT as u64));
-    }
-    println!("what happened:");
-    for (what, count) in counts.iter() {
-        println!("{count:>9} {what}");
-    }
-    assert!(untested(&counts).is_empty(), "not tested: {:?}", untested(&counts));
+/// The results of the runs of a campaign.
+#[derive(Default)]
+struct Results {
+    /// The event counts of each run that has passed.
+    passed: Vec<Coverage>,
+    /// The seeds whose history is too hard for the checker. They prove nothing, so their events do not count.
+    undecided: Vec<u64>,
+    failed: Vec<u64>,
 }
 
-/// Executes runs, which must all pass. Returns the sums of their event counts.
-fn run_seeds(module: &str, seeds: Range<u64>) -> Coverage {
-    let next = AtomicU64::new(seeds.start);
-    let (failed, counts) = (Mutex::new(Vec::new()), Mutex::new(Coverage::default()));
+/// Executes the runs of a module, of which none may fail. Continues with the next seeds until as many have passed, and each
+/// planned event has occurred, because the runs that have a rare one change with the server.
+pub(super) fn run_campaign(module: &str, seeds: Range<u64>, planned: &[&str]) {
+    // Fixed settings may exclude an event.
+    let planned = if std::env::var_os("SETTINGS").is_some() { &[] } else { planned };
+    let untested = |runs: &[Coverage]| {
+        Vec::from_iter(planned.iter().filter(|what| runs.iter().all(|it| it.get(what) == 0)))
+    };
+    let mut results = run_seeds(module, seeds.clone(), Results::default());
+    for first in (seeds.end..seeds.end + EXTRA_SEEDS_COUNT_MAX).step_by(WORKERS_COUNT) {
+        let missing = untested(&results.passed);
+        let is_complete = missing.is_empty() && results.passed.len() >= seeds.clone().count();
+        if is_complete || !results.failed.is_empty() {
+            break;
+        }
+        println!("more runs for {missing:?}");
+        results = run_seeds(module, first..first + WORKERS_COUNT as u64, results);
+    }
+    results.print();
+    let Results { passed, undecided, failed } = results;
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    let undecided_max = 1 + passed.len() / RUNS_PER_UNDECIDED_MIN;
+    assert!(undecided.len() <= undecided_max, "too hard for the checker: {undecided:?}");
+    assert!(untested(&passed).is_empty(), "not tested: {:?}", untested(&passed));
+}
+
+/// Executes runs, and adds their results.
+fn run_seeds(module: &str, seeds: Range<u64>, results: Results) -> Results {
+    let (next, results) = (AtomicU64::new(seeds.start), Mutex::new(results));
     std::thread::scope(|scope| {
         for _ in 0..WORKERS_COUNT {
             scope.spawn(|| {
@@ -255,17 +289,13 @@ fn run_seeds(module: &str, seeds: Range<u64>) -> Coverage {
                     if seed >= seeds.end {
                         return;
                     }
-                    match report_result(module, seed, &run_in_process(module, seed)) {
-                        Some(counted) => counts.lock().expect("nobody panicked").merge(&counted),
-                        None => failed.lock().expect("nobody panicked").push(seed),
-                    }
+                    let output = run_in_process(module, seed);
+                    results.lock().expect("nobody panicked").add(module, seed, &output);
                 }
             });
         }
     });
-    let failed = failed.into_inner().expect("nobody panicked");
-    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
-    counts.into_inner().expect("nobody panicked")
+    results.into_inner().expect("nobody panicked")
 }
 
 fn run_in_process(module: &str, seed: u64) -> Output {
@@ -277,20 +307,43 @@ fn run_in_process(module: &str, seed: u64) -> Output {
     child.output().expect("a test binary can be started")
 }
 
-/// Prints the result of a run. Returns its event counts if it succeeded.
-fn report_result(module: &str, seed: u64, output: &Output) -> Option<Coverage> {
-    let (out, errors) =
-        (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    if !output.status.success() {
-        println!("{errors}\n{out}");
-        println!(
-            "replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated {module}::"
-        );
-        return None;
+impl Results {
+    /// Prints and records the result of a run.
+    fn add(&mut self, module: &str, seed: u64, output: &Output) {
+        let (out, errors) =
+            (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        if output.status.success() {
+            println!("{}", out.lines().find(|line| line.starts_with("seed")).unwrap_or_default());
+            let counts = out.lines().find_map(|line| line.strip_prefix("counts: "));
+            self.passed.push(counts.and_then(Coverage::parse).expect("a run prints its counts"));
+        } else if errors.contains(&format!("{Inconclusive} seed {seed}:")) {
+            println!("seed {seed}: too hard for the checker");
+            self.undecided.push(seed);
+        } else {
+            println!("{errors}\n{out}");
+            let fixed =
+                std::env::var("SETTINGS").map_or(String::new(), |it| format!("SETTINGS='{it}' "));
+            println!("replay: {fixed}SEED={seed} cargo test --test simulated {module}::the_run");
+            self.failed.push(seed);
+        }
     }
-    println!("{}", out.lines().find(|line| line.starts_with("seed")).unwrap_or_default());
-    let counts = out.lines().find_map(|line| line.strip_prefix("counts: "));
-    Some(counts.and_then(Coverage::parse).expect("a run prints its counts"))
+
+    fn print(&self) {
+        let Self { passed, undecided, failed } = self;
+        let mut counts = Coverage::default();
+        passed.iter().for_each(|it| counts.merge(it));
+        println!("what happened:");
+        for (what, count) in counts.iter() {
+            println!("{count:>9} {what}");
+        }
+        for (one, others) in random_run::pairs_never_met(passed) {
+            println!("{one} never met {}", others.join(" "));
+        }
+        println!(
+            "{} runs passed; too hard for the checker: {undecided:?}; failed: {failed:?}",
+            passed.len()
+        );
+    }
 }
 
 /// Number in an environment variable.

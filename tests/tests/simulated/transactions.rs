@@ -3,8 +3,6 @@
 //!
 //! `TRANSACTION_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
 
-use scatterhoard_tests::sim::random_run;
-
 use super::random::{check_run, run_campaign, seeds};
 
 /// Default number of runs. `scripts/test --long` executes more.
@@ -39,5 +37,5 @@ fn random_runs_are_strictly_serializable() {
 /// The test above and `scripts/mutants` run this in separate processes.
 #[test]
 fn the_run_of_one_seed_passes() {
-    check_run(random_run::run_transactions);
+    check_run("transactions=true keys=false outages=false");
 }

@@ -12,7 +12,6 @@ use scatterhoard_store::Policy;
 use turmoil::Sim;
 
 use super::{Cluster, LATENCY_MAX, LATENCY_MIN, Names, TEST_CLIENT_HOST, TICK, pods};
-use crate::sim::client::Port;
 use crate::sim::disk::FOLDER;
 use crate::sim::getrandom;
 use crate::sim::host::PEER;
@@ -47,6 +46,12 @@ impl ClusterBuilder {
             ..Config::default()
         };
         Self { count, clients: 0, config, by_hand: false, pods: false }
+    }
+
+    /// Replaces all settings of the nodes.
+    #[must_use]
+    pub fn config(self, config: Config) -> Self {
+        Self { config, ..self }
     }
 
     /// Gives the first node no join addresses, and the others only the first node's.
@@ -217,7 +222,7 @@ impl ClusterBuilder {
             };
             cluster.add_host(node, join);
         }
-        cluster.test_client = Some(cluster.client(TEST_CLIENT_HOST, Port::Cluster));
+        cluster.test_client = Some(cluster.client(TEST_CLIENT_HOST, cluster.main_port()));
         cluster
     }
 }

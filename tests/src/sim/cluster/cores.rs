@@ -17,10 +17,9 @@ impl Cluster {
     /// If the node has no such replica, or its core does not fail.
     #[track_caller]
     pub fn kill_core(&mut self, node: usize, key: &str) {
-        let slot = Slot::for_key(key.as_bytes()).number().into();
+        let slot = Slot::for_key(key.as_bytes());
         self.kill_group_core(node, |cluster| {
-            let statuses = cluster.statuses();
-            let id = statuses.iter().find_map(|(_, status)| status.partition_of(slot))?.id;
+            let id = cluster.partition_of(slot)?;
             let group = GroupId::Partition(PartitionId::new(id.try_into().ok()?));
             cluster.invariants.set_failing_core(Some((node, group)));
             // Even a sole replica logs this.

@@ -47,9 +47,10 @@ impl Cluster {
         partitions.into_iter().flatten().filter(|(_, it)| it.database.is_none()).count()
     }
 
-    /// The id of a slot's partition in the sharded database, as the first node that answers reports it.
+    /// The id of a slot's partition in database 0, as the first node that answers reports it.
     pub fn partition_of(&mut self, slot: Slot) -> Option<u64> {
-        Some(self.statuses().first()?.1.partition_of(slot.number().into())?.id)
+        let database = self.unsharded_number(0);
+        Some(self.statuses().first()?.1.partition_in(database, slot.number().into())?.id)
     }
 
     /// Asks random nodes for random numbers of partitions, with pauses of up to this length.

@@ -74,6 +74,13 @@ impl Memberships {
         }
     }
 
+    pub(super) fn has_sole_voter(&self, is_such: impl Fn(ProcessId) -> bool) -> bool {
+        self.newest.iter().any(|(group, membership)| match membership.voters[..] {
+            [voter] => self.processes.get(&(*group, voter)).is_some_and(|it| is_such(*it)),
+            _ => false,
+        })
+    }
+
     /// Returns true if any one process may be lost: every group has at least three voters, and all of them
     /// are alive.
     pub(super) fn tolerates_one_loss(&self, is_live: impl Fn(ProcessId) -> bool) -> bool {

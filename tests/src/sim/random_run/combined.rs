@@ -1,6 +1,5 @@
-//! The random run for all features. Each seed combines the usual workload and faults with a mode of persistence or none,
-//! releases, eviction, reshapes, databases, transactions and `MOVE`. Between those faults, disks fail, and many nodes end while others
-//! join or leave. A [lasting fault](super::lasting) follows.
+//! The outages of a random run. Between its other faults, disks fail, and many nodes end while others join or leave. A
+//! [lasting fault](super::lasting) follows.
 //!
 //! The history must be linearizable in every mode. In `always`, its clients work through all outages. In the other modes
 //! they pause until their writes are saved, and only the [`Appenders`] and the [`Mover`] work through an outage. Without
@@ -8,13 +7,13 @@
 
 use std::time::Duration;
 
-use rand::rngs::StdRng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{RngExt, SeedableRng};
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Snapshot};
 
-use super::schedule::{Combination, NODES_COUNT_MAX, Plan, Releases, random_duration};
-use super::{RandomRun, RandomRunResult, run_plan};
+use super::RandomRun;
+use super::load::LIMIT_BYTES_AMPLE;
+use super::schedule::{Fault, NODES_COUNT_MAX, random_duration};
 use crate::sim::movers::Mover;
 use crate::sim::{Appenders, DiskFault, Outage, ProcessState};
 
@@ -49,67 +48,43 @@ impl OutageClients {
     }
 }
 
-/// Executes a run that combines all features.
-///
-/// # Panics
-/// As [`super::run_random`]; if a write is lost against the promise of the mode, or a file is damaged or never deleted; and
-/// if a healthy majority accepts no writes.
-#[must_use]
-pub fn run_combined(seed: u64) -> RandomRunResult {
-    let mut rng = StdRng::seed_from_u64(seed);
-    let mode =
-        [Some(Always), Some(EverySecond), Some(Always), Some(Snapshot), None][seed as usize % 5];
-    let plan = Plan::draw(&mut rng, seed).combined(mode, &mut rng);
-    run_plan(plan, rng, seed)
-}
-
 impl RandomRun {
-    /// Executes the faults of the plan, each followed by a fault of disks, an outage, or both.
-    pub(super) fn inject_combined_faults(&mut self, combination: Combination) {
-        self.repair_all();
-        self.start_outage_clients(combination);
-        if combination.releases == Releases::Upgrading {
-            self.cluster.install_latest();
-        }
-        self.begin_pauses_and_reshapes();
-        for fault in self.plan.faults.clone() {
-            self.change_memory_limit();
-            self.inject_fault(fault);
-            self.restart_exited_nodes();
-            match self.plan.persistence {
-                Some(_) if self.rng.random_range(0..4) == 0 => {
-                    self.disturb_disks();
-                    self.repair_disks();
-                }
-                Some(mode) => self.inject_outage(mode),
-                None => self.kill_majority_during_change(),
+    /// Executes a fault of disks, an outage, or both.
+    pub(super) fn inject_outage_or_disk_fault(&mut self) {
+        match self.plan.persistence() {
+            Some(_) if self.rng.random_range(0..4) == 0 => {
+                self.disturb_disks();
+                self.repair_disks();
             }
-        }
-        self.reshaper = None;
-        self.repair_all();
-        self.restore_replicas();
-        self.inject_lasting_fault();
-        self.repair_all();
-        let OutageClients { appenders, mover } = std::mem::take(&mut self.outage_clients);
-        mover.into_iter().for_each(|it| it.verify(&mut self.cluster));
-        if appenders.is_some_and(|it| !it.verify(&mut self.cluster).is_zero()) {
-            self.cluster.count("runs with a permitted loss");
-        }
-        if self.plan.persistence.is_some() {
-            self.cluster.wait_for_old_files_deleted();
+            Some(mode) => self.inject_outage(mode),
+            None if self.copies_count() < 3 => self.end_process_with_few_copies(Fault::Crash),
+            None => self.kill_majority_during_change(),
         }
     }
 
-    fn start_outage_clients(&mut self, combination: Combination) {
-        self.cluster.count(&format!("runs with releases: {:?}", combination.releases));
-        // Otherwise their keys may be evicted or flushed.
-        if !self.plan.load.has_collections() {
-            return self.cluster.count("runs with outages and eviction or expiry");
+    pub(super) fn start_outage_clients(&mut self) {
+        if self.plan.has_outages {
+            self.repair_all();
+            self.outage_clients.appenders = Some(Appenders::start(&mut self.cluster));
         }
-        self.outage_clients.appenders = Some(Appenders::start(&mut self.cluster));
-        if combination.has_moves {
+        if self.plan.workloads.has_moves {
+            self.repair_all();
             self.outage_clients.mover = Some(Mover::start(&mut self.cluster));
-            self.cluster.count("runs with MOVE");
+        }
+    }
+
+    /// Ends these clients, and checks their keys in a healthy cluster. The other clients have ended.
+    pub(super) fn check_outage_clients(&mut self) {
+        let OutageClients { appenders, mover } = std::mem::take(&mut self.outage_clients);
+        if self.plan.workloads.load.evicts_all() {
+            self.cluster.wait_until("eviction has ended", |it| it.limit_memory(LIMIT_BYTES_AMPLE));
+            self.cluster.wait(Duration::from_secs(1));
+        }
+        let removals = self.removals();
+        let is_removed = |database, key: &str| removals.first(database, key).is_some();
+        mover.into_iter().for_each(|it| it.verify(&mut self.cluster, is_removed));
+        if appenders.is_some_and(|it| !it.verify_except(&mut self.cluster, is_removed).is_zero()) {
+            self.cluster.count("runs with a permitted loss");
         }
     }
 
@@ -132,12 +107,12 @@ impl RandomRun {
         let mut changes = Vec::from_iter(self.reshaper.as_ref().map(|_| "reshapes"));
         changes.extend(self.outage_clients.mover.as_ref().map(|_| "moves"));
         // Without disks, two nodes are about to lose their data.
-        let replicas_min = if self.plan.persistence.is_some() { 1 } else { 3 };
+        let replicas_min = if self.plan.persistence().is_some() { 1 } else { 3 };
         changes.extend(self.request_replicas(replicas_min).then_some("a change of replicas"));
         let node = self.random_node();
         let leaving = match self.rng.random_range(0..4) {
             0 if self.cluster.nodes_count() < NODES_COUNT_MAX => {
-                self.cluster.join();
+                self.join();
                 changes.push("a join");
                 None
             }
@@ -214,10 +189,7 @@ impl RandomRun {
 
     /// Returns the time of the outage.
     fn end_at_random_operation(&mut self, nodes: &[usize], operations_count_max: u64) -> Duration {
-        // Chance alone leaves some campaigns without a kill of all nodes.
-        let is_kill = self.rng.random_range(0..4) == 0
-            || self.cluster.seed % 4 == 1 && nodes.len() == self.cluster.nodes_count();
-        let outage = if is_kill { Outage::Kill } else { Outage::PowerCut };
+        let outage = if self.rng.random_ratio(1, 3) { Outage::Kill } else { Outage::PowerCut };
         self.cluster.plan_outage(
             nodes,
             outage,

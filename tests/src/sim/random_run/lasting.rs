@@ -61,7 +61,8 @@ impl RandomRun {
     /// Begins and ends with a stable cluster.
     pub(super) fn inject_lasting_fault(&mut self) {
         let has_spare_node = self.cluster.nodes_count() > 3;
-        match self.plan.persistence {
+        match self.plan.persistence() {
+            mode if self.copies_count() < 3 => self.break_one_and_restart_others(mode),
             Some(Always) if self.rng.random_range(0..4) == 0 => self.lose_disk_after_start(),
             Some(mode) if has_spare_node && self.rng.random_range(0..3) == 0 => {
                 self.restart_all_after_removal(mode);
@@ -78,6 +79,7 @@ impl RandomRun {
                 &[Dead, Dead, CutOff, HangingDisk, FullDisk, NearlyFullDisk],
                 &[Nothing, RestartOfOne, RestartOfOne, RestartOfOthers, RestartOfAll],
             ),
+            None if self.copies_count() == 1 => (&[CutOff], &[Nothing]),
             // A restart would be the loss of a second replica.
             None => (&[Dead, CutOff], &[Nothing]),
         };
@@ -97,7 +99,7 @@ impl RandomRun {
         let mut restarted = self.cluster.nodes();
         restarted.retain(|&node| match next {
             Nothing => false,
-            RestartOfOne => node == healthy,
+            RestartOfOne => node == healthy && node != broken,
             RestartOfOthers | RestartOfAll => {
                 node != broken || next == RestartOfAll && lasting == NearlyFullDisk
             }
@@ -114,7 +116,8 @@ impl RandomRun {
             self.cluster.restart(node);
         }
 
-        if must_serve(lasting, next, outage, mode, version) {
+        // The table is for three copies.
+        if self.copies_count() >= 3 && must_serve(lasting, next, outage, mode, version) {
             self.write_through(healthy, version);
             self.cluster.count(&format!("served with {lasting:?} and {next:?}"));
         } else {

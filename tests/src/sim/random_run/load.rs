@@ -1,21 +1,26 @@
 //! Background data of a random run, in addition to the few keys whose history is checked.
-//!
-//! In a full cluster, the checker accepts a missing value only for keys that the eviction policy may evict.
 
 use std::time::Duration;
 
+use rand::RngExt;
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
-use rand::{RngExt, SeedableRng};
 use scatterhoard_ring::Slot;
 use scatterhoard_store::Policy;
 
 use super::workload::{Phase, WorkloadState};
 use crate::sim::client::Client;
 
+/// The background data of a run.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Load {
+    pub(super) data: Data,
+    /// If set, the cluster also gets as much data as `maxmemory` allows, and that limit changes.
+    pub(super) policy: Option<Policy>,
+}
+
 /// Type of background data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Load {
+pub(super) enum Data {
     /// A few hundred keys.
     Light,
     /// Keys that are written only once. Snapshots then have several pieces, and data missing on a replica is
@@ -23,8 +28,6 @@ pub(super) enum Load {
     Large,
     /// Thousands of keys with short TTLs.
     Expiring,
-    /// As much data as `maxmemory` allows; the limit changes.
-    Full(Policy),
 }
 
 /// `maxmemory` of each node when a full cluster is created: enough for [`KEYS_COUNT`] keys.
@@ -49,54 +52,36 @@ const BURST_TTL_MS: u32 = 2000;
 /// Number of keys per batch.
 const FILL_COUNT: u32 = 1000;
 
+/// TTL of data that a policy may evict. It goes first under every policy: the checked keys have no TTL, or a longer one.
+const EVICTABLE_TTL_MS: u32 = 500_000;
+
 impl Load {
-    /// Uses its own random numbers, so that the rest of the run does not depend on it.
-    pub(super) fn draw(seed: u64, is_full: bool) -> Self {
-        let mut rng = StdRng::seed_from_u64(!seed);
-        let policy = *Policy::ALL.choose(&mut rng).expect("there are some");
-        match rng.random_range(0..10) {
-            // The only policy that refuses writes.
-            0..3 if is_full => Self::Full(Policy::NoEviction),
-            3..5 if is_full => Self::Full(Policy::AllKeysAdaptive),
-            _ if is_full => Self::Full(policy),
-            0..3 => Self::Large,
-            3..5 => Self::Expiring,
-            _ => Self::Light,
-        }
-    }
-
     /// Returns true if keys without a deadline may be evicted.
-    pub(super) const fn evicts_all(self) -> bool {
-        matches!(self, Self::Full(policy) if !matches!(policy, Policy::NoEviction) && !policy.is_volatile())
-    }
-
-    /// Returns true if clients use lists, sets and sorted sets. Other runs send `FLUSHALL`, which is recorded for
-    /// a fixed set of keys.
-    pub(super) const fn has_collections(self) -> bool {
-        matches!(self, Self::Light | Self::Large)
+    pub(super) fn evicts_all(self) -> bool {
+        self.evicts() && !self.policy.is_some_and(Policy::is_volatile)
     }
 
     /// Returns true if keys with a deadline may be evicted.
     pub(super) fn evicts(self) -> bool {
-        matches!(self, Self::Full(policy) if policy != Policy::NoEviction)
+        self.policy.is_some_and(|it| it != Policy::NoEviction)
     }
 }
 
 /// Keeps partitions filled until the run ends.
 pub(super) async fn fill(mut client: Client, mut rng: StdRng, shared: WorkloadState) {
-    let mut count = 0;
+    let (load, mut round) = (shared.workloads.load, 0);
     while shared.phase.get() != Phase::Stopped {
-        if shared.phase.get() == Phase::Running && shared.load != Load::Light {
+        if shared.phase.get() == Phase::Running {
             shared.active_count.set(shared.active_count.get() + 1);
             client.prefer(rng.random_range(0..3));
-            let mut commands = commands(&mut rng, shared.load, count);
+            let mut commands = commands(&mut rng, load, round);
             if shared.is_strict {
                 // Each change of the partition takes a round, so the batch would time out.
                 commands.sort_by_cached_key(|words| Slot::for_key(words[1].as_bytes()).number());
             }
             let refused_count = client.send_all(&commands).await;
             shared.oom_count.set(shared.oom_count.get() + refused_count as u64);
-            count += u32::try_from(commands.len()).expect("there are few");
+            round += 1;
             shared.active_count.set(shared.active_count.get() - 1);
         }
         tokio::time::sleep(Duration::from_millis(rng.random_range(10..80))).await;
@@ -112,34 +97,34 @@ pub(super) async fn write_expiring_keys(mut client: Client) {
     tokio::time::sleep(Duration::from_millis(2 * u64::from(BURST_TTL_MS))).await;
 }
 
-/// Returns the next commands; `count` is the number of earlier ones.
-fn commands(rng: &mut StdRng, load: Load, count: u32) -> Vec<Vec<String>> {
-    match load {
-        Load::Light => Vec::new(),
-        Load::Large => {
+/// Returns the commands of one round.
+fn commands(rng: &mut StdRng, load: Load, round: u32) -> Vec<Vec<String>> {
+    let ttl = load.policy.is_some_and(Policy::is_volatile).then_some(EVICTABLE_TTL_MS);
+    let mut commands = match load.data {
+        Data::Light => Vec::new(),
+        Data::Large => {
+            let count = 10 * round;
             let filled = count as usize * LARGE_VALUE_BYTES >= LARGE_BYTES;
             let length = if filled { 10 } else { LARGE_VALUE_BYTES };
-            let once = |key| set_command(format!("once-{key}"), "v".repeat(length), None);
+            let once = |key| set_command(format!("once-{key}"), "v".repeat(length), ttl);
             (count..count + 10).map(once).collect()
         }
-        Load::Expiring => {
+        Data::Expiring => {
             let key = |_| {
                 let (key, ttl) = (rng.random_range(0..100_000), rng.random_range(50..1500));
                 set_command(format!("moment-{key}"), "v".to_owned(), Some(ttl))
             };
             (0..50).map(key).collect()
         }
-        Load::Full(_) => {
-            // Evicted first under every policy: the checked keys have no TTL, or a longer one.
-            let ttl = if load.evicts_all() { None } else { Some(500_000) };
-            let set = |key| set_command(format!("fill-{key}"), "v".repeat(60), ttl);
-            if count < KEYS_COUNT {
-                (count..count + FILL_COUNT).map(set).collect()
-            } else {
-                (0..50).map(|_| set(rng.random_range(0..KEYS_COUNT))).collect()
-            }
-        }
+    };
+    let set = |key| set_command(format!("fill-{key}"), "v".repeat(60), ttl);
+    let count = FILL_COUNT * round;
+    match load.policy {
+        None => {}
+        Some(_) if count < KEYS_COUNT => commands.extend((count..count + FILL_COUNT).map(set)),
+        Some(_) => commands.extend((0..50).map(|_| set(rng.random_range(0..KEYS_COUNT)))),
     }
+    commands
 }
 
 fn set_command(key: String, value: String, ttl_ms: Option<u32>) -> Vec<String> {

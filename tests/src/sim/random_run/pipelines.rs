@@ -1,5 +1,5 @@
 //! The mixed pipelines of a random run: reads, appends, `MGET`, `MSET`, scripts, transactions, `PING` and `WAIT` on a few
-//! lists of the sharded database, on both ports. [`PipelineHistory`] checks their order.
+//! lists of database 0, on both ports. [`PipelineHistory`] checks their order.
 //!
 //! All clients send at the same moments, so that their commands share log entries. A list is created with the token
 //! [`HEAD`]. A read without it shows that the key was evicted or flushed, and is left out. All other reads are the same
@@ -25,9 +25,6 @@ use super::{CLIENTS_FIRST, RandomRun};
 use crate::sim::transaction_transport::SimTransport;
 use crate::sim::{Port, Task};
 
-/// The port of each client. The first one also replaces the keys.
-const PORTS: [Port; 4] = [Port::AnyKey, Port::AnyKey, Port::AnyKey, Port::Cluster];
-
 /// Time between two pipelines of a client. Not shorter, because writes are expensive to simulate.
 const PERIOD_MS: u64 = 500;
 
@@ -52,7 +49,7 @@ const HEAD: Token = 0;
 #[derive(Default)]
 pub(super) struct PipelineWorkload {
     history: PipelineHistory,
-    /// The partition of each slot that is used. Empty if the run has reshapes.
+    /// The partition of each slot that is used. Empty if partitions may split or merge.
     partitions: BTreeMap<u16, u64>,
     /// The suffix of the keys in use; `None` until the first ones exist.
     suffix: Option<Token>,
@@ -91,14 +88,16 @@ impl RandomRun {
         running: &mut Vec<Task<()>>,
     ) -> Rc<RefCell<PipelineWorkload>> {
         let mut workload = PipelineWorkload::default();
-        for name in LISTS.into_iter().filter(|_| self.plan.reshapes.is_none()) {
+        for name in LISTS.into_iter().filter(|_| self.plan.has_fixed_partitions()) {
             let slot = Slot::for_key(name.as_bytes());
             workload
                 .partitions
                 .extend(self.cluster.partition_of(slot).map(|id| (slot.number(), id)));
         }
         let workload = Rc::new(RefCell::new(workload));
-        for (number, port) in (0..).zip(PORTS) {
+        // The first client also replaces the keys.
+        let ports = [Port::AnyKey, Port::AnyKey, Port::AnyKey, self.cluster.main_port()];
+        for (number, port) in (0..).zip(ports) {
             let client = PipelineClient {
                 number,
                 port,
@@ -305,7 +304,8 @@ impl PipelineClient {
                 let Step::Read(key) = step else { return true };
                 let list = results.next().expect("each read has a result");
                 let Some(tokens) = list.strip_prefix(&[HEAD]) else {
-                    let may_be_removed = !self.shared.load.has_collections();
+                    let workloads = self.shared.workloads;
+                    let may_be_removed = workloads.flush.is_some() || workloads.load.evicts_all();
                     assert!(may_be_removed, "{History} {key} was lost, and is now {list:?}");
                     return false;
                 };

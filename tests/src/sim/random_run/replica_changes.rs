@@ -7,12 +7,13 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::load::Load;
-use super::schedule::{Fault, NODES_COUNT_MAX, Plan, Releases};
+use super::load::LIMIT_BYTES_AMPLE;
+use super::plan::Plan;
+use super::schedule::{Fault, NODES_COUNT_MAX};
 use super::{RandomRun, restart_exited};
 use crate::sim::ProcessState;
 
-/// The number with which runs begin, and the lowest one that survives the loss of a node.
+/// The lowest number that survives the loss of a node.
 const USUAL: u8 = 3;
 
 /// The state of the changes in one run.
@@ -21,20 +22,15 @@ pub(super) struct ReplicaChanges {
     rng: StdRng,
     /// The last accepted number.
     count: u8,
-    /// The lowest number that was requested since the cluster was last stable with the usual one. A request that has
+    /// The lowest number that was requested since the cluster was last stable with that of the plan. A request that has
     /// failed may still take effect.
     lowest: Option<u8>,
 }
 
 impl ReplicaChanges {
-    /// Every fourth run has them, and all with the variable `REPLICA_CHANGES`. A full cluster or an earlier version would
-    /// refuse them.
-    pub(super) fn draw(plan: &Plan, seed: u64) -> Option<Self> {
-        let is_possible = !matches!(plan.load, Load::Full(_))
-            && plan.combination.is_none_or(|it| it.releases == Releases::Latest);
-        let is_drawn = seed % 4 == 3 || std::env::var_os("REPLICA_CHANGES").is_some();
+    pub(super) fn new(plan: &Plan, seed: u64) -> Option<Self> {
         let rng = StdRng::seed_from_u64(seed.rotate_left(16));
-        (is_possible && is_drawn).then_some(Self { rng, count: USUAL, lowest: None })
+        plan.has_replica_changes.then_some(Self { rng, count: plan.config.replicas, lowest: None })
     }
 }
 
@@ -60,7 +56,8 @@ impl RandomRun {
         let counts = (count_min..=NODES_COUNT_MAX as u8).filter(|&it| it != changes.count);
         let count = *Vec::from_iter(counts).choose(&mut changes.rng).expect("there are some");
         // A higher minimum would reject writes while one of three nodes is away.
-        let min = changes.rng.random_range(self.plan.replicas_min..=2).min(count);
+        let min = changes.rng.random_range(self.plan.config.replicas_min..=2);
+        let min = min.min(count).min(self.cluster.nodes_count() as u8);
         let mut members = self.cluster.nodes();
         members.retain(|&node| self.cluster.process_state(node) == ProcessState::Member);
         let Some(&node) = members.choose(&mut changes.rng) else { return false };
@@ -86,16 +83,21 @@ impl RandomRun {
         if changes.lowest.take().is_none() {
             return;
         }
-        changes.count = USUAL;
+        let (count, min) = (self.plan.config.replicas, self.plan.config.replicas_min);
+        changes.count = count;
         self.cluster.heal();
         self.faults_ended_at = self.cluster.elapsed();
         self.reshaper.iter().for_each(|reshaper| reshaper.set_active(false));
-        let min = self.plan.replicas_min;
-        self.cluster.wait_through_pauses("the usual number of replicas is set", |cluster| {
+        let is_full = self.plan.workloads.load.policy.is_some();
+        self.cluster.wait_through_pauses("the planned number of replicas is set", |cluster| {
             restart_exited(cluster);
-            cluster.nodes().into_iter().any(|node| cluster.set_replicas(node, USUAL, min).is_ok())
+            // A higher number is refused unless the present keys fit.
+            if is_full {
+                cluster.limit_memory(LIMIT_BYTES_AMPLE);
+            }
+            cluster.nodes().into_iter().any(|node| cluster.set_replicas(node, count, min).is_ok())
         });
-        self.cluster.wait_through_pauses("the usual replicas exist", |cluster| {
+        self.cluster.wait_through_pauses("the planned replicas exist", |cluster| {
             !restart_exited(cluster) && cluster.is_stable()
         });
         self.reshaper.iter().for_each(|reshaper| reshaper.set_active(true));

@@ -4,16 +4,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use rand::rngs::StdRng;
-use rand::{RngExt, SeedableRng};
+use rand::RngExt;
 use scatterhoard_chaos::transactions::{
     DATABASES_COUNT, TransactionClient, TransactionReport, TransactionWorkload, list_key,
 };
 use scatterhoard_replication::failpoints::Failpoint;
 
-use super::schedule::{Plan, random_duration};
+use super::schedule::random_duration;
 use super::workload::{Phase, WorkloadState};
-use super::{CLIENTS_FIRST, RandomRun, RandomRunResult, run_plan};
+use super::{CLIENTS_FIRST, RandomRun};
 use crate::sim::transaction_transport::SimTransport;
 use crate::sim::{Port, Task};
 
@@ -42,16 +41,6 @@ const ELECTIONS_COUNT_MAX: usize = 4;
 /// Number of writes after which most lists in use have changed.
 const WRITES_COUNT: u64 = 4;
 
-/// Executes a random run with transactions. Its other history has only the requests of the final checks.
-///
-/// # Panics
-/// As [`super::run_random`].
-#[must_use]
-pub fn run_transactions(seed: u64) -> RandomRunResult {
-    let mut rng = StdRng::seed_from_u64(seed);
-    run_plan(Plan::draw(&mut rng, seed).for_transactions(), rng, seed)
-}
-
 async fn run_client(
     workload: Rc<TransactionWorkload>,
     number: u32,
@@ -77,7 +66,11 @@ impl RandomRun {
     ) -> Rc<TransactionWorkload> {
         let now = self.cluster.elapsed();
         let first_uses = FIRST_USES_MS_MAX.map(|ms| now + random_duration(&mut self.rng, ms));
-        let workload = Rc::new(TransactionWorkload::new(self.rng.random(), first_uses));
+        let workload = TransactionWorkload::new(self.rng.random(), first_uses);
+        let workload = Rc::new(match self.cluster.main_port() {
+            Port::AnyKey => workload.with_unsharded_database_0(),
+            Port::Cluster => workload,
+        });
         for number in 0..CLIENTS_COUNT {
             let transport = SimTransport::new(&self.cluster, Port::AnyKey);
             let client = run_client(Rc::clone(&workload), number, transport, self.shared.clone());
@@ -100,10 +93,13 @@ impl RandomRun {
         workload: Rc<TransactionWorkload>,
     ) -> TransactionReport {
         let transport = SimTransport::new(&self.cluster, Port::AnyKey);
-        self.cluster.run(CLIENTS_FIRST, async move {
+        let workload = self.cluster.run(CLIENTS_FIRST, async move {
             TransactionClient::new(&workload, CLIENTS_COUNT, transport).read_all().await;
-            workload.finish()
-        })
+            workload
+        });
+        let removals = self.removals();
+        workload.forget_reads(|key| removals.first(key.database, &key.name));
+        workload.finish()
     }
 
     /// Suspends a proposer until the requests in its queue are cancelled. Its node still leads afterwards.

@@ -10,8 +10,9 @@ use rand::rngs::StdRng;
 use scatterhoard_chaos::collections::Collections;
 use scatterhoard_node::AnyKeyOrder;
 
-use super::load::Load;
-use super::schedule::{NODES_COUNT_MAX, Plan};
+use super::load::{Data, Load};
+use super::plan::{Plan, Workloads};
+use super::schedule::NODES_COUNT_MAX;
 use crate::sim::client::{Client, CommandResult};
 use scatterhoard_check::history::{Action, Answer};
 
@@ -25,21 +26,6 @@ const EXPIRING_KEYS: [&str; 2] = ["mayfly", "moth"];
 /// write.
 pub(super) const COUNTER_KEY: &str = "count";
 pub(super) const APPEND_KEY: &str = "log";
-
-/// All keys whose history is checked.
-const CHECKED_KEYS: [&str; 11] = [
-    "apple",
-    "pear",
-    "plum",
-    "{fig}1",
-    "{fig}2",
-    "mayfly",
-    "moth",
-    "leaf",
-    "petal",
-    COUNTER_KEY,
-    APPEND_KEY,
-];
 
 /// Number of requests in a pipeline.
 const PIPELINE_COUNT: usize = 3;
@@ -82,8 +68,7 @@ pub(super) struct WorkloadState {
     /// The key of the last acknowledged write.
     latest_key: Rc<RefCell<Bytes>>,
     collections: Rc<Collections>,
-    pub(super) expiring_keys: bool,
-    pub(super) load: Load,
+    pub(super) workloads: Workloads,
     /// True if all commands of a connection to the any-key port are ordered.
     pub(super) is_strict: bool,
     /// Number of writes rejected with `OOM`.
@@ -98,9 +83,8 @@ impl WorkloadState {
             pushes_count: Rc::default(),
             latest_key: Rc::new(RefCell::new(Bytes::from_static(APPEND_KEY.as_bytes()))),
             collections: Rc::new(Collections::new(POP_TIMEOUT_MS)),
-            expiring_keys: plan.expiring_keys,
-            load: plan.load,
-            is_strict: plan.any_key_order == AnyKeyOrder::Strict,
+            workloads: plan.workloads,
+            is_strict: plan.config.any_key_order == AnyKeyOrder::Strict,
             oom_count: Rc::default(),
         }
     }
@@ -141,13 +125,29 @@ pub(super) async fn run_observer(mut client: Client, mut rng: StdRng, shared: Wo
     }
 }
 
+/// Reads through the near cache of one node until the run ends: the latest written key, and others that stay cached longer.
+pub(super) async fn run_near_reader(mut client: Client, mut rng: StdRng, shared: WorkloadState) {
+    let keys = [&KEYS[..], &EXPIRING_KEYS, &EVICTABLE_KEYS, &[COUNTER_KEY]].concat();
+    while shared.phase.get() != Phase::Stopped {
+        if shared.phase.get() == Phase::Running {
+            let read = match rng.random_ratio(1, 4) {
+                true => Action::get(shared.latest_key.borrow().clone()),
+                false => Action::get(keys[rng.random_range(0..keys.len())]),
+            };
+            client.execute_once(read, OBSERVER_TIMEOUT).await;
+        }
+        tokio::time::sleep(Duration::from_millis(rng.random_range(20..120))).await;
+    }
+}
+
 /// Sends commands that are not in the history, on separate keys.
-async fn send_unchecked_command(client: &mut Client, rng: &mut StdRng) {
+async fn send_unchecked_command(client: &mut Client, rng: &mut StdRng, load: Load) {
     let mut key = || format!("{{other}}{}", rng.random_range(0..OTHERS_COUNT));
     let (one, other) = (key(), key());
     let ttl = rng.random_range(100..4000).to_string();
-    // Long enough for a slot to be sent in several pieces.
-    let value = ["x", "y"][rng.random_range(0..2)].repeat(rng.random_range(1..OTHER_BYTES_MAX));
+    // Long enough for a slot to be sent in several pieces. But keys that cannot be evicted must fit the lowest limit.
+    let bytes_max = if load.evicts() { OTHER_BYTES_MAX / 20 } else { OTHER_BYTES_MAX };
+    let value = ["x", "y"][rng.random_range(0..2)].repeat(rng.random_range(1..bytes_max));
     let words: &[&str] = match rng.random_range(0..16) {
         0..5 => &["SET", &one, &value, "PX", &ttl],
         5..8 => &["SET", &one, &value],
@@ -163,23 +163,26 @@ async fn send_unchecked_command(client: &mut Client, rng: &mut StdRng) {
 }
 
 async fn send_request(client: &mut Client, rng: &mut StdRng, shared: &WorkloadState, count: u32) {
-    if let Load::Full(_) = shared.load {
-        if shared.load.evicts_all() || rng.random_range(0..3) == 0 {
-            let _told = client.execute(evictable_action(rng, count)).await;
-            return;
-        }
-    } else if rng.random_range(0..6) == 0 {
-        return send_unchecked_command(client, rng).await;
+    let Workloads { load, flush, has_deadlines, .. } = shared.workloads;
+    if load.policy.is_some() && rng.random_range(0..5) == 0 {
+        let _told = client.execute(evictable_action(rng, count)).await;
+        return;
     }
-    if shared.load.has_collections() && rng.random_range(0..5) == 0 {
+    if rng.random_range(0..6) == 0 {
+        return send_unchecked_command(client, rng, load).await;
+    }
+    if let Some(flush) = flush.filter(|_| client.uses_any_key_port() && rng.random_ratio(1, 100)) {
+        return client.flush(flush.command()).await;
+    }
+    if rng.random_range(0..5) == 0 {
         let action = shared.collections.draw(rng, format!("{}.{count}", client.number()));
         if !matches!(client.execute(action.clone()).await, CommandResult::InDoubt(_)) {
             shared.collections.settle(&action);
         }
         return;
     }
-    if shared.load != Load::Light && rng.random_range(0..10) == 0 {
-        return send_rare_request(client, rng, shared.load, count).await;
+    if load.data != Data::Light && rng.random_range(0..10) == 0 {
+        return send_rare_request(client, rng, count).await;
     }
     if rng.random_range(0..12) == 0 {
         let word = |at| format!("{}.{count}.{at},", client.number());
@@ -190,7 +193,7 @@ async fn send_request(client: &mut Client, rng: &mut StdRng, shared: &WorkloadSt
     if client.uses_any_key_port() && rng.random_range(0..12) == 0 {
         // Any operations: reads after writes, on keys with different leaders.
         let actions =
-            (0..PIPELINE_COUNT).map(|_| random_action(rng, shared.expiring_keys, count)).collect();
+            (0..PIPELINE_COUNT).map(|_| random_action(rng, has_deadlines, count)).collect();
         let _told: Vec<CommandResult> = client.pipeline(actions).await;
         return;
     }
@@ -205,7 +208,7 @@ async fn send_request(client: &mut Client, rng: &mut StdRng, shared: &WorkloadSt
             .await;
         return;
     }
-    let action = random_action(rng, shared.expiring_keys, count);
+    let action = random_action(rng, has_deadlines, count);
     let key = (!action.is_read()).then(|| action.keys()[0].clone());
     let result = client.execute(action).await;
     if let Some(key) = key
@@ -216,13 +219,10 @@ async fn send_request(client: &mut Client, rng: &mut StdRng, shared: &WorkloadSt
 }
 
 /// Commands that would hide too many errors if every run used them, or used them more often.
-async fn send_rare_request(client: &mut Client, rng: &mut StdRng, load: Load, count: u32) {
+async fn send_rare_request(client: &mut Client, rng: &mut StdRng, count: u32) {
     let (one, other) = ("{fig}1", "{fig}2");
     let (source, target) = if rng.random() { (one, other) } else { (other, one) };
     let action = match rng.random_range(0..8) {
-        0 if !load.has_collections() && client.uses_any_key_port() => {
-            return client.flush_all(&CHECKED_KEYS).await;
-        }
         0 | 1 => Action::rename(source, target),
         2 | 3 => Action::copy(source, target),
         _ => {

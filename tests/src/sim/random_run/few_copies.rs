@@ -1,0 +1,70 @@
+//! The end of a process in a cluster with fewer than three copies of its data: one or two nodes, or `--replicas` 1 or 2.
+//!
+//! Such a cluster need not serve until the node is back. But it must then recover, and lose nothing that a disk or the second
+//! copy has. Only [one case](confirm_unwitnessed_end) may need an operator.
+
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+use scatterhoard_ring::PersistenceMode::Always;
+
+use super::RandomRun;
+use super::schedule::Fault;
+use crate::sim::{Cluster, Outage};
+
+/// Acts as the operator if one of two nodes without disks asks for that, because the controller's only voter was away for
+/// about `--replace-after`: see "Without data folders" in `docs/operate/recovery.md`.
+pub(super) fn confirm_unwitnessed_end(cluster: &mut Cluster) {
+    for (node, other) in [(1, "n2"), (2, "n1")] {
+        if cluster.lost_groups(node).contains("was unreachable before it ended")
+            && cluster.confirm_ended(node, other).is_ok()
+        {
+            cluster.count("recoveries that needed an operator");
+        }
+    }
+}
+
+impl RandomRun {
+    /// The number of replicas that each partition has in a stable cluster.
+    pub(super) fn copies_count(&self) -> usize {
+        self.cluster.nodes_count().min(self.plan.config.replicas.into())
+    }
+
+    /// Executes a fault that removes a replica, or the most similar one that loses no data.
+    pub(super) fn end_process_with_few_copies(&mut self, fault: Fault) {
+        self.restore_replicas();
+        self.settle();
+        let node = self.random_node();
+        let is_only_copy = self.copies_count() == 1 && self.plan.persistence().is_none();
+        if is_only_copy || matches!(fault, Fault::Leave | Fault::LeaveUnheard | Fault::Drain) {
+            self.hand_over(node);
+        } else {
+            self.stop_for_a_while(node);
+        }
+        self.cluster.restart(node);
+        self.faults_ended_at = self.cluster.elapsed();
+        self.await_recovery();
+    }
+
+    fn hand_over(&mut self, node: usize) {
+        if self.cluster.nodes_count() == 1 {
+            self.join();
+            self.settle();
+        }
+        self.leave(node);
+        self.cluster.count(&format!("leaves with {} copies", self.copies_count()));
+    }
+
+    fn stop_for_a_while(&mut self, node: usize) {
+        let outages = [Outage::Stop, Outage::Kill, Outage::PowerCut];
+        let outage = *outages.choose(&mut self.rng).expect("there are some");
+        let may_lose = self.copies_count() == 1 && outage != Outage::Stop;
+        if let Some(mode) = self.plan.persistence().filter(|&mode| may_lose && mode != Always) {
+            self.make_history_durable(mode);
+        }
+        self.cluster.end_processes(&[node], outage);
+        self.cluster.count(&format!("{outage:?} with {} copies", self.copies_count()));
+        // Sometimes for longer than `--replace-after`.
+        let ms_max = if self.rng.random_ratio(1, 3) { 15_000 } else { 2000 };
+        self.wait_random(ms_max);
+    }
+}
