@@ -6,13 +6,14 @@ import itertools
 import json
 import os
 import subprocess
+import sys
 import threading
 import types
 from collections import Counter, OrderedDict, defaultdict
-from dataclasses import InitVar, dataclass, field
+from dataclasses import InitVar, dataclass, field, make_dataclass
 from datetime import UTC, datetime, time, timedelta, timezone
 from decimal import Decimal
-from typing import Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
@@ -205,7 +206,14 @@ def test_a_reader_may_have_another_type_than_the_writer():
 
 @pytest.mark.parametrize(
     "patch",
-    [["instance", "builtins", "len", ["str", ""]], ["list", None, 2**40, {}], ["fields", {}], ["bytes", 2**40], 7],
+    [
+        ["instance", "builtins", "len", ["str", "", None], "int"],
+        ["list", None, 2**40, {}, "int"],
+        ["fields", {}],
+        ["bytes", 2**40, "int"],
+        ["same", b""],
+        7,
+    ],
 )
 def test_a_patch_that_does_not_fit_is_a_miss(patch):
     with pytest.raises(Unreadable):
@@ -294,3 +302,46 @@ def test_generated_calls_have_the_results_of_the_plain_function(signature, calls
         assert cached(*args, **kwargs) == expected and cached.invalidate(*args, **kwargs)
         loads = cache.stats().loads
         assert cached(*args, **kwargs) == cached(*args, **kwargs) == expected and cache.stats().loads == loads + 1
+
+
+@pytest.mark.parametrize("codec", ["msgpack", "json"])
+@pytest.mark.parametrize("writer", [list, reversed])
+@pytest.mark.parametrize(
+    "parts", [list("abc"), [Access.READ, Access.WRITE], [Span(MOMENT, it) for it in (1.0, 2.5, 3.0)]]
+)
+def test_code_that_has_another_result_for_the_reader_changes_no_field(codec, writer, parts):
+    order, now, kind = writer, 1, list[type(parts[0])]
+
+    @dataclass(unsafe_hash=True)
+    class Record:
+        parts: kind = field(hash=False)
+        at: int = 0
+
+        def __post_init__(self):
+            self.parts, self.at = list(order(self.parts)), now
+
+    class Model(pydantic.BaseModel):
+        parts: Annotated[kind, pydantic.AfterValidator(lambda it: list(order(it)))]
+        at: Annotated[int, pydantic.AfterValidator(lambda _: now)]
+
+    codec = Codec(codec, tuple[Record, Model, set[Record]])
+    value = Record(parts), Model(parts=parts, at=0), {Record(parts)}
+    stored = codec.encode(value)
+    order, now = lambda it: it[1:] + it[:1], 2
+    assert repr(codec.decode(stored)) == repr(value)
+
+
+def test_a_patch_never_overrides_the_type_of_the_reader():
+    def read(**namespace):
+        old, new = (make_dataclass("Price", [("p", it)], namespace=namespace) for it in (float, Decimal))
+        return Codec("msgpack", new).decode(Codec("msgpack", old).encode(old(10)))
+
+    assert repr(read().p) == "Decimal('10')"
+    with pytest.raises(Unreadable, match="float is read as Decimal"):
+        read(__post_init__=lambda _: None)
+
+
+def test_an_enum_that_is_not_imported_is_plain_data_with_a_warning(monkeypatch, caplog):
+    stored = Codec("msgpack").encode({"s": Level.HIGH})
+    monkeypatch.delitem(sys.modules, __name__)
+    assert repr(Codec("msgpack").decode(stored)) == "{'s': 2}" and f"import {__name__}" in caplog.text

@@ -134,7 +134,7 @@ def _decoder(module: Any, value_type: Any) -> Callable[[bytes], Any]:
 
 def _patch(value: Any, decoded: Any) -> bytes:
     try:
-        if not (difference := _exact.difference(value, decoded)):
+        if not (difference := _exact.difference(value, decoded, _exact.Mode.PARTIAL)):
             return b""
         patch = msgspec.msgpack.encode(difference)
         if _exact.difference(value, _exact.apply(msgspec.msgpack.decode(patch), decoded)):

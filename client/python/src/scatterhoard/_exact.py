@@ -3,6 +3,9 @@
 MessagePack and JSON lose time zones and some types, and decoding runs `__post_init__` and validators again. The writer
 decodes its value and stores the difference, which each reader applies. Only tuples that became lists are no difference.
 
+Such code may have another result in each process and at each time. So the patch of a record that has any is *whole*:
+it has all the data, and takes only classes from the decoded value.
+
 A patch is a list of plain data that starts with its kind. It imports nothing, and calls only the constructors in this
 module, and those of enums and UUIDs.
 """
@@ -11,11 +14,14 @@ import copy
 import dataclasses
 import datetime as dates
 import functools
+import hashlib
+import logging
+import re
 import sys
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable
 from decimal import Decimal
-from enum import Enum
+from enum import Enum, auto
 from pathlib import Path
 from types import MemberDescriptorType
 from typing import Any, NamedTuple, TypeAlias
@@ -25,7 +31,7 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from ._clock import real_class
-from ._models import is_model
+from ._models import has_validators, is_model
 
 Patch: TypeAlias = list[Any]
 
@@ -36,6 +42,13 @@ MISSING = object()
 
 class Altered(Exception):
     """No patch can restore the value."""
+
+
+class Mode(Enum):
+    COMPARE = auto()
+    PARTIAL = auto()
+    """Like `COMPARE`, but whole for records whose decoding runs code."""
+    WHOLE = auto()
 
 
 class Leaf(NamedTuple):
@@ -87,46 +100,104 @@ COLLECTIONS = frozenset({list, tuple, set, frozenset, dict, Counter, OrderedDict
 TYPES: dict[str, Any] = {kind.__name__: kind for kind in (*LEAVES, *COLLECTIONS)}
 
 
-def difference(value: Any, decoded: Any) -> Patch | None:
+def difference(value: Any, decoded: Any, mode: Mode = Mode.COMPARE) -> Patch | None:
     """Returns None if there is none. Raises `Altered`."""
-    kind = type(value)
-    is_same_kind = kind is type(decoded)
-    if value is decoded or (is_same_kind and kind in SIMPLE and value == decoded):
+    kind: type = type(value)
+    is_same_kind, is_whole = kind is type(decoded), mode is Mode.WHOLE
+    if not is_whole and (value is decoded or (is_same_kind and kind in SIMPLE and value == decoded)):
         return None
     if kind in COLLECTIONS:
-        return _collection_difference(value, decoded)
-    kind = kind if is_same_kind else real_class(kind)
+        return _collection_difference(value, decoded, mode)
+    kind = kind if is_same_kind and not is_whole else real_class(kind)
     if leaf := LEAVES.get(kind):
         description = leaf.describe(value)
-        is_same = kind is type(decoded) and description == leaf.describe(decoded)
-        return None if is_same and not _has_foreign_zone(value, decoded) else [kind.__name__, description]
-    if is_same_kind and _is_record(kind):
-        return _field_difference(_fields(value), _fields(decoded))
-    if is_same_kind and value == decoded and repr(value) == repr(decoded):
-        return None
+        is_same = not is_whole and kind is type(decoded) and description == leaf.describe(decoded)
+        if is_same and not _has_foreign_zone(value, decoded):
+            return None
+        return [kind.__name__, description, _type_name(decoded)]
+    if is_same_kind and value is not decoded and _is_record(kind):
+        if mode is Mode.PARTIAL and _runs_code(kind):
+            return ["record", _field_patches(value, decoded, Mode.WHOLE)]
+        patches = _field_patches(value, decoded, mode)
+        return ["fields", patches, _type_name(decoded)] if is_whole else ["fields", patches] if patches else None
+    if is_whole and is_same_kind and isinstance(value, Enum) and value.name in type(value).__members__:
+        return ["member", value.name, _type_name(decoded)]
+    if value is decoded or (is_same_kind and value == decoded and repr(value) == repr(decoded)):
+        return ["same", _digest(value)] if is_whole else None
     if isinstance(value, Enum | UUID) and _find_class(kind.__module__, kind.__qualname__) is kind:
         argument = value.value if isinstance(value, Enum) else str(value)
-        return ["instance", kind.__module__, kind.__qualname__, difference(argument, MISSING)]
+        return ["instance", kind.__module__, kind.__qualname__, difference(argument, MISSING), _type_name(decoded)]
     result = "changed" if is_same_kind else "lost" if decoded is MISSING else f"read as {type(decoded).__qualname__}"
     raise Altered(f"a {kind.__qualname__} would be {result}; convert it to plain data")
 
 
-def apply(patch: Patch, decoded: Any) -> Any:
+def apply(patch: Patch, decoded: Any, is_whole: bool = False) -> Any:
     """Raises any error if the patch does not fit."""
+    kind: type = type(decoded)
     match patch:
+        case ["record", patches]:
+            return decoded if kind is dict else _apply_fields(patches, decoded, is_whole=True)
         case ["fields", patches]:
-            fields = _fields(decoded)
-            return _with_fields(decoded, {name: apply(it, fields.get(name, MISSING)) for name, it in patches.items()})
-        case ["instance", module, name, argument]:
-            return _find_class(module, name)(apply(argument, MISSING))
-        case [name, description]:
+            return decoded if _runs_code(kind) else _apply_fields(patches, decoded, is_whole=False)
+        case ["same", digest]:
+            if digest != _digest(decoded):
+                raise ValueError(f"decoding has changed a {kind.__qualname__}")
+            return decoded
+    # The other patches end with the type that the writer has decoded. The reader may have declared another one.
+    expected = patch[-1]
+    if expected and expected != kind.__name__ and _type_name(decoded) not in (expected, None):
+        if is_whole:
+            raise ValueError(f"a {expected} is read as {kind.__qualname__}")
+        return decoded
+    match patch:
+        case ["fields", patches, _]:
+            return _apply_fields(patches, decoded, is_whole=True)
+        case ["member", name, _]:
+            return type(decoded).__members__[name]
+        case ["instance", module, name, argument, _]:
+            return _create_instance(module, name, apply(argument, MISSING), decoded)
+        case [name, description, _]:
             return LEAVES[TYPES[name]].create(description)
-    name, factory, count, patches = patch
+    return _apply_parts(patch, decoded, is_whole)
+
+
+def _type_name(decoded: Any) -> str | None:
+    return None if decoded is None or decoded is MISSING else real_class(type(decoded)).__name__
+
+
+def _digest(value: Any) -> bytes:
+    """For an object that no patch can create. Addresses differ between processes."""
+    return hashlib.sha256(re.sub(r" at 0x\w+", "", ascii(value)).encode()).digest()[:12]
+
+
+def _create_instance(module: str, name: str, argument: Any, decoded: Any) -> Any:
+    if (kind := _find_class(module, name)) is not None:
+        return kind(argument)
+    _warn_of_missing_class(module, name)
+    if argument != (str(decoded) if isinstance(decoded, UUID) else decoded):
+        raise ValueError(f"{module}.{name} is not imported")
+    return decoded
+
+
+@functools.lru_cache
+def _warn_of_missing_class(module: str, name: str) -> None:
+    message = "a cached %s is read as plain data or as a miss; import %s before the read"
+    logging.getLogger("scatterhoard").warning(message, name, module)
+
+
+def _apply_fields(patches: dict[str, Patch], decoded: Any, is_whole: bool) -> Any:
+    fields = _fields(decoded)
+    return _with_fields(decoded, {name: apply(it, fields.get(name, MISSING), is_whole) for name, it in patches.items()})
+
+
+def _apply_parts(patch: Patch, decoded: Any, is_whole: bool) -> Any:
+    name, factory, count, patches, _ = patch
+    is_whole |= isinstance(decoded, set | frozenset)
     kind, parts = TYPES[name], _counterparts(decoded, count) or [MISSING] * len(patches)
     if kind not in COLLECTIONS or len(parts) != count:
         raise ValueError("the value has another shape")
     for index, part in patches.items():
-        parts[index] = apply(part, parts[index])
+        parts[index] = apply(part, parts[index], is_whole)
     if not issubclass(kind, dict):
         return kind(parts)
     items = dict(zip(parts[::2], parts[1::2], strict=True))
@@ -137,41 +208,51 @@ def _has_foreign_zone(value: Any, decoded: Any) -> bool:
     return type(getattr(value, "tzinfo", None)) is dates.timezone and type(decoded.tzinfo) is not dates.timezone
 
 
-def _collection_difference(value: Any, decoded: Any) -> Patch | None:
+def _collection_difference(value: Any, decoded: Any, mode: Mode) -> Patch | None:
     kind = type(decoded) if type(value) is tuple and type(decoded) is list else type(value)
     factory = value.default_factory if kind is defaultdict else None
-    is_like = kind is type(decoded) and len(value) == len(decoded)
+    is_like = mode is not Mode.WHOLE and kind is type(decoded) and len(value) == len(decoded)
     if is_like and kind is dict and list(value) == list(decoded) and {*map(type, value), *map(type, decoded)} == {str}:
         # By name, so that it also fits a reader that has a class for the dict.
-        return _field_difference(value, decoded)
+        return ["fields", fields] if (fields := _field_patches(value, decoded, mode)) else None
     if is_like and kind in (set, frozenset):
         equals = {it: it for it in decoded}
-        if not any(difference(it, equals.get(it, MISSING)) for it in value):
+        if not any(difference(it, equals[it], mode) if it in equals else True for it in value):
             return None
     if factory is not None and factory not in TYPES.values():
         raise Altered("a defaultdict would lose its factory; convert it to a dict")
+    if mode is Mode.PARTIAL and isinstance(decoded, set | frozenset):
+        # Its order may differ between processes.
+        mode = Mode.WHOLE
     parts = _parts(value)
     others = _counterparts(decoded, len(parts)) or [MISSING] * len(parts)
-    patches = {index: it for index, it in enumerate(map(difference, parts, others)) if it}
+    patches = {index: it for index, it in enumerate(map(difference, parts, others, [mode] * len(parts))) if it}
     if is_like and not patches and factory is getattr(decoded, "default_factory", None):
         return None
-    return [kind.__name__, factory and factory.__name__, len(parts), patches]
+    return [kind.__name__, factory and factory.__name__, len(parts), patches, _type_name(decoded)]
 
 
 def _parts(collection: Any) -> list[Any]:
+    if isinstance(collection, set | frozenset):
+        return sorted(collection, key=repr)
     return [part for item in collection.items() for part in item] if isinstance(collection, dict) else list(collection)
 
 
 def _counterparts(decoded: Any, count: int) -> list[Any] | None:
-    """A set has none, because each process orders it differently."""
-    return parts if isinstance(decoded, list | tuple | dict) and len(parts := _parts(decoded)) == count else None
+    is_collection = isinstance(decoded, list | tuple | dict | set | frozenset)
+    return parts if is_collection and len(parts := _parts(decoded)) == count else None
 
 
-def _field_difference(fields: dict[str, Any], decoded: dict[str, Any]) -> Patch | None:
-    if not decoded.keys() <= fields.keys():
-        raise Altered(f"decoding would add the attribute {min(decoded.keys() - fields.keys())}; set it")
-    patches = {name: it for name, part in fields.items() if (it := difference(part, decoded.get(name, MISSING)))}
-    return ["fields", patches] if patches else None
+def _field_patches(value: Any, decoded: Any, mode: Mode) -> dict[str, Patch]:
+    fields, others = _fields(value), _fields(decoded)
+    if not others.keys() <= fields.keys():
+        raise Altered(f"decoding would add the attribute {min(others.keys() - fields.keys())}; set it")
+    return {name: it for name, part in fields.items() if (it := difference(part, others.get(name, MISSING), mode))}
+
+
+@functools.lru_cache(maxsize=1024)
+def _runs_code(kind: type) -> bool:
+    return hasattr(kind, "__post_init__") or hasattr(kind, "__attrs_post_init__") or has_validators(kind)
 
 
 def _is_record(kind: type) -> bool:

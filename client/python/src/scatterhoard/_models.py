@@ -27,6 +27,19 @@ def has_model(annotation: Any) -> bool:
     return is_model(annotation) or any(map(has_model, typing.get_args(annotation)))
 
 
+def has_validators(kind: Any) -> bool:
+    """Includes other code that sets fields, such as the default of a field that is not stored."""
+    return _calls_function(getattr(kind, "__pydantic_core_schema__", None))
+
+
+def _calls_function(schema: Any) -> bool:
+    if not isinstance(schema, dict):
+        return isinstance(schema, list | tuple) and any(map(_calls_function, schema))
+    marks = "function", "post_init", "custom_init", "serialization_exclude"
+    parts = [it for name, it in schema.items() if name != "serialization"]
+    return any(schema.get(it) for it in marks) or _calls_function(parts)
+
+
 def to_plain(value: Any) -> Any:
     if (kind := real_class(type(value))) is not type(value):
         return kind.fromisoformat(value.isoformat())
