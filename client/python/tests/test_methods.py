@@ -8,11 +8,13 @@ import pickle
 import typing
 import weakref
 from dataclasses import dataclass
+from types import SimpleNamespace
 from unittest import mock
 
 import pydantic
 import pytest
 from conftest import PATIENT
+from django.utils.functional import SimpleLazyObject
 
 from scatterhoard import AsyncCache, Cache
 
@@ -47,6 +49,15 @@ def shop(cache):
         @logged
         @cache.cached
         def wrapped_whole(self, currency="EUR"):
+            return currency
+
+        @cache.cached(key=lambda self, currency: (self.id, currency))
+        def by_id(self, currency="EUR"):
+            return currency
+
+        @logged
+        @cache.cached(key=lambda self, currency: (getattr(self, "id", None), currency))
+        def wrapped_by_id(self, currency="EUR"):
             return currency
 
         @classmethod
@@ -112,3 +123,16 @@ def test_frameworks_see_an_ordinary_method():
     assert {bound, catalog.price, weakref.WeakMethod(bound)(), copy.copy(bound)} == {bound} != {Catalog().price}
     assert pickle.loads(pickle.dumps(Catalog.price)) is copy.deepcopy(Catalog.price) is Catalog.price
     mock.create_autospec(Catalog)().price("USD")
+
+
+def test_a_proxy_or_a_similar_object_may_replace_the_object(shop):
+    for other in SimpleLazyObject(lambda: shop), SimpleNamespace(id=1):
+        assert shop.by_id() and type(shop).by_id.invalidate(other)
+    assert shop.wrapped_by_id() and shop.wrapped_by_id.invalidate(SimpleLazyObject(lambda: shop))
+    with mock.patch.object(type(shop).by_id, "invalidate") as replacement:
+        assert type(shop).by_id.invalidate is replacement
+
+
+def test_a_hidden_object_is_demanded_for_an_optional_attribute(shop):
+    with pytest.raises(TypeError, match="pass the object first"):
+        shop.wrapped_by_id.invalidate("USD")

@@ -13,8 +13,15 @@ from typing import Any
 from ._functions import FunctionKeys
 from ._interruption import raise_interruption
 
+
+class StandIn:
+    def __getattribute__(self, name: str) -> Any:
+        # `getattr` with a default would hide an `AttributeError`.
+        raise TypeError("the key depends on the object")
+
+
 # A key that is equal for both does not depend on the object.
-STAND_INS = type("One", (), {})(), type("Other", (), {})()
+STAND_INS = type("One", (StandIn,), {})(), type("Other", (StandIn,), {})()
 
 
 class Invalidation:
@@ -29,8 +36,10 @@ class Invalidation:
         self.is_method = (is_in_class and not inspect.ismethod(function)) or self._first == "self"
         self._needs_object = is_in_class and self._first in ("self", "cls")
 
-    def function(self, *instance: object) -> Callable[..., Any]:
-        names = functools.partial(self._bound_names, instance[0]) if instance else self._names
+    def function(self, *instance: object, is_direct: bool = False) -> Callable[..., Any]:
+        """`is_direct` means that no other decorator hides an instance."""
+        unbound = functools.partial(self._names, is_direct and self._first == "self")
+        names = functools.partial(self._bound_names, instance[0]) if instance else unbound
 
         def invalidate(*args: Any, **kwargs: Any) -> Any:
             return self._delete(names(args, kwargs))
@@ -49,7 +58,7 @@ class Invalidation:
             names += self._try(args, kwargs)
         return names or [self._keys.name((instance, *args), kwargs)]
 
-    def _names(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[bytes]:
+    def _names(self, has_object: bool, args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[bytes]:
         """A call through an instance also arrives here if another decorator is around the method."""
         if not self._needs_object or not self._keys.accepts((None, *args), kwargs):
             return [self._keys.name(args, kwargs)]
@@ -58,10 +67,13 @@ class Invalidation:
         one, other = (self._try((it, *args), kwargs) for it in STAND_INS)
         if one and one == other:
             return one + self._try(args, kwargs)
+        if has_object:
+            return [self._keys.name(args, kwargs)]
         raise TypeError(f"the key depends on `{self._first}`; pass the object first, as in invalidate(object, ...)")
 
     def _is_object(self, first: object) -> bool:
-        kind = first if isinstance(first, type) else type(first)
+        # A proxy claims the class of its object.
+        kind = first if isinstance(first, type) else first.__class__
         return any(it.__qualname__ == self._class_name for it in kind.__mro__)
 
     def _try(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[bytes]:
@@ -81,6 +93,16 @@ class Method:
         self._call = call
         self._invalidation = invalidation
         self.__dict__.update(call.__dict__, __doc__=call.__doc__, __module__=call.__module__)
+
+    @property
+    def invalidate(self) -> Any:
+        """Other decorators do not get this one: they copy that of `__dict__`."""
+        copied = self.__dict__["invalidate"]
+        return self._invalidation.function(is_direct=True) if copied is vars(self._call)["invalidate"] else copied
+
+    @invalidate.setter
+    def invalidate(self, replacement: Any) -> None:
+        self.__dict__["invalidate"] = replacement
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._call, name)
