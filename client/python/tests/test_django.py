@@ -205,3 +205,11 @@ def test_a_near_cache_for_sessions_or_cachalot_causes_a_warning(name, caplog, mo
         ScatterhoardCache("localhost", params)
     first, second = caplog.messages
     assert "default: with near_bytes, cachalot" in first and "users: with near_bytes, sessions" in second
+
+
+def test_a_pattern_covers_a_reload_whose_old_value_has_expired(backend):
+    cache = backend(soft_ttl=0.001, near_bytes=0)
+    cache.set("u:1:x", "old", 0.3)
+    time.sleep(0.01)
+    cache.get_or_set("u:1:x", lambda: (until(lambda: not cache.keys("*")), cache.delete_pattern("u:*:x")))
+    assert "u:1:x" not in cache

@@ -116,6 +116,7 @@ class Core:
         self.runtime = runtime
         self._lock = threading.Lock()
         self._flights: dict[bytes, Flight] = {}
+        self._reloads: set[Leases] = set()
         # Orders events exactly, unlike a clock.
         self._ticks = itertools.count()
         self._permits = runtime.semaphore(settings.degraded_loads_max)
@@ -178,7 +179,8 @@ class Core:
 
     async def delete_matching(self, pattern: bytes) -> int:
         """Only a prefix also voids the loads of other processes: a scan does not find a key that is being loaded."""
-        loading, prefix = [name for name in self._flights.copy() if matches(pattern, name)], as_prefix(pattern)
+        names = {*self._flights.copy(), *(name for it in self._reloads.copy() for name in it.tokens)}
+        loading, prefix = [name for name in names if matches(pattern, name)], as_prefix(pattern)
         self._detach(loading)
         command = (b"HOARD.INVALIDATE", b"PREFIX", prefix) if prefix else (DELETE_MATCHING, pattern)
         return sum(await self.cluster.invalidate([*((b"DEL", name) for name in loading), command]))
@@ -450,6 +452,13 @@ class Core:
 
     async def _reload(self, call: Call, leases: Leases) -> None:
         """Replaces values after their soft deadline, also in the result of the call."""
+        try:
+            self._reloads.add(leases)
+            await self._replace_values(call, leases)
+        finally:
+            self._reloads.discard(leases)
+
+    async def _replace_values(self, call: Call, leases: Leases) -> None:
         try:
             stored = await self._run_loader(call, list(leases.tokens))
         except Exception as error:
