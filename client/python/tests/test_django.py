@@ -213,3 +213,18 @@ def test_a_pattern_covers_a_reload_whose_old_value_has_expired(backend):
     time.sleep(0.01)
     cache.get_or_set("u:1:x", lambda: (until(lambda: not cache.keys("*")), cache.delete_pattern("u:*:x")))
     assert "u:1:x" not in cache
+
+
+def test_a_late_load_that_fails_leaves_no_key(backend):
+    cache = backend(lease=0.3)
+    with pytest.raises(ZeroDivisionError):
+        cache.get_or_set("key", lambda: time.sleep(0.35) or 1 / 0)
+    time.sleep(0.01)
+    assert not cache.delete("key")
+
+
+def test_a_late_load_blocks_no_lock(backend):
+    cache = backend(lease=0.3)
+    lock = cache.lock("key", blocking=False)
+    cache.get_or_set("key", lambda: time.sleep(0.35) or lock.acquire())
+    assert lock.owned()

@@ -50,6 +50,8 @@ class Leases:
     tokens: dict[bytes, bytes] = field(default_factory=dict)
     witnesses: dict[bytes, bytes] = field(default_factory=dict)
     """See `_late`."""
+    markers: dict[bytes, bytes] = field(default_factory=dict)
+    """The witnesses that this call has created."""
 
 
 def token_of(reply: Reply) -> bytes | None:
@@ -137,16 +139,20 @@ class Cluster:
         self.near.remove(tokens)
         # A token may still block others: a tag of the value was invalidated, or the request was lost.
         self.release_later({name: tokens[name] for name in entries if name not in filled})
-        await self.release({name: token for name, token in tokens.items() if name not in entries})
+        await self.release({name: token for name, token in tokens.items() if name not in entries}, leases.markers)
         return filled
 
-    async def release(self, tokens: Mapping[bytes, bytes]) -> None:
-        """If this fails, the leases expire."""
+    async def release(self, tokens: Mapping[bytes, bytes], markers: Mapping[bytes, bytes] | None = None) -> None:
+        """If this fails, the leases and their markers expire."""
         await self.attempt([(b"HOARD.RELEASE", name, token) for name, token in tokens.items()])
+        if markers:
+            # Now no marker can arrive any more. A conditional delete would need another permission.
+            own = {name: markers[name] for name in tokens if name in markers}
+            await self.attempt([(b"HOARD.SET", name, it, b"PX", b"1", b"IFEQ", it) for name, it in own.items()])
 
-    def release_later(self, tokens: Mapping[bytes, bytes]) -> None:
+    def release_later(self, tokens: Mapping[bytes, bytes], markers: Mapping[bytes, bytes] | None = None) -> None:
         if tokens:
-            self._runtime.spawn(self.release(tokens))
+            self._runtime.spawn(self.release(tokens, markers))
 
     async def write(self, commands: Sequence[Command], names: Sequence[bytes]) -> list[Reply]:
         """Sends commands that change these keys, and must not be executed twice. Raises the first error."""

@@ -25,7 +25,7 @@ from ._threads import Threads
 
 # The time to connect and to store a marker; at most a third of the lease.
 MARGIN_SECONDS_MAX = 2.0
-# The life of a marker whose load has failed, and so the longest load that is stored.
+# The life of a marker whose process has died, and so the longest load that is stored.
 MARKER_SECONDS = 3600
 # The thread ends this soon after the last load.
 PAUSE_SECONDS_MAX = 0.1
@@ -64,8 +64,9 @@ class LateLoads:
             tags = leases.lifetime.tags
             lifetime = Lifetime(MARKER_SECONDS, leases.ends_at - monotonic(), 0, 0, tags)
             for name, token in leases.tokens.items():
-                witness = leases.witnesses.setdefault(name, marker(leases.header, tags))
-                fills.append((b"HOARD.FILL", name, token, *lifetime.arguments(witness)))
+                if name not in leases.witnesses:
+                    leases.witnesses[name] = leases.markers[name] = marker(leases.header, tags)
+                fills.append((b"HOARD.FILL", name, token, *lifetime.arguments(leases.witnesses[name])))
         near = NearCache(0, self._settings.max_staleness, Stats())
         cluster = Cluster(self._settings, self._runtime, near, PendingInvalidations(0))
         try:

@@ -82,6 +82,7 @@ class Call:
     """Those that it owns and has not completed."""
     held: dict[bytes, bytes] = field(default_factory=dict)
     """The tokens that it must use or release."""
+    markers: dict[bytes, bytes] = field(default_factory=dict)
     values: dict[bytes, Any] = field(default_factory=dict)
 
     def hand_over(self, tokens: dict[bytes, bytes]) -> dict[bytes, bytes]:
@@ -213,10 +214,10 @@ class Core:
                     await self._fly(call)
             except BaseException as error:
                 if call.held and isinstance(error, GeneratorExit):
-                    self.cluster.release_later(call.held.copy())
+                    self.cluster.release_later(call.held.copy(), call.markers)
                 elif call.held:
                     # It waits, because the exception may end the process.
-                    await self.runtime.shield(self.cluster.release(call.held.copy()))
+                    await self.runtime.shield(self.cluster.release(call.held.copy(), call.markers))
                 raise
             finally:
                 # After an exception. The callers that wait for a flight without an error try again.
@@ -254,7 +255,7 @@ class Core:
             call.flights.clear()
 
     def _leases(self, call: Call, replies: dict[bytes, Reply]) -> Leases:
-        leases = Leases(call.lifetime, call.codec.header, call.asked_at + self._settings.lease)
+        leases = Leases(call.lifetime, call.codec.header, call.asked_at + self._settings.lease, markers=call.markers)
         for name, reply in replies.items():
             if token := token_of(reply):
                 leases.tokens[name] = token

@@ -26,6 +26,7 @@ class Lock:
 
     name: bytes
     _execute: Callable[[Command], Reply]
+    _add: Callable[..., bool]
     _encode: Callable[[object], bytes]
     timeout: float | None
     sleep: float
@@ -59,7 +60,7 @@ class Lock:
         blocking = self.blocking if blocking is None else blocking
         patience = self.blocking_timeout if blocking_timeout is None else blocking_timeout
         expiry, start = (b"PX", milliseconds(self.timeout)) if self.timeout else (), monotonic()
-        while self._execute((b"HOARD.SET", self.name, self._encode(token), b"NX", *expiry)) is None:
+        while not self._add(self._encode(token), *expiry):
             if not blocking or (patience is not None and monotonic() + sleep > start + patience):
                 return False
             time.sleep(sleep)

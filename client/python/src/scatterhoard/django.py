@@ -166,7 +166,10 @@ class ScatterhoardCache(BaseCache):
             raise values.error
         if values.rejected:
             return False
-        command = b"HOARD.SET", name, *lifetime.arguments(values.stored[name])
+        return self._add(name, *lifetime.arguments(values.stored[name]))
+
+    def _add(self, name: bytes, *arguments: bytes) -> bool:
+        command = b"HOARD.SET", name, *arguments
         if self._write(name, (*command, b"NX")):
             return True
         marker = marker_of(self._peek(name))
@@ -230,8 +233,8 @@ class ScatterhoardCache(BaseCache):
         thread_local: bool = True,
     ) -> Lock:
         name = self._name(key, version)
-        execute = functools.partial(self._write, name)
-        return Lock(name, execute, self._codec.encode, timeout, sleep, blocking, blocking_timeout, thread_local)
+        execute, add = functools.partial(self._write, name), functools.partial(self._add, name)
+        return Lock(name, execute, add, self._codec.encode, timeout, sleep, blocking, blocking_timeout, thread_local)
 
     def ttl(self, key: Any, version: int | None = None) -> int | None:
         """Returns seconds: 0 for a missing key, and None for one that never expires."""
