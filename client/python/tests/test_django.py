@@ -1,6 +1,7 @@
 """The backend for Django. `django_suite.py` runs Django's own tests."""
 
 import asyncio
+import os
 import time
 from datetime import timedelta
 from types import SimpleNamespace
@@ -228,3 +229,10 @@ def test_a_late_load_blocks_no_lock(backend):
     lock = cache.lock("key", blocking=False)
     cache.get_or_set("key", lambda: time.sleep(0.35) or lock.acquire())
     assert lock.owned()
+
+
+def test_a_lock_works_with_a_codec_that_adds_random_bytes(backend):
+    codec = SimpleNamespace(encode=lambda it: os.urandom(8) + it.encode(), decode=lambda it: it[8:].decode())
+    with backend(codec=codec).lock("job", timeout=1000) as lock:
+        assert lock.owned() and lock.extend(1)
+    assert not lock.locked()

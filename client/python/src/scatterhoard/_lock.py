@@ -55,12 +55,13 @@ class Lock:
         token: str | bytes | None = None,
     ) -> bool:
         """After `InDoubt`, the lock may be taken until its timeout."""
-        token = token or uuid.uuid4().hex
+        # Only once: a codec that encrypts returns other bytes each time.
+        token = self._encode(token or uuid.uuid4().hex)
         sleep = self.sleep if sleep is None else sleep
         blocking = self.blocking if blocking is None else blocking
         patience = self.blocking_timeout if blocking_timeout is None else blocking_timeout
         expiry, start = (b"PX", milliseconds(self.timeout)) if self.timeout else (), monotonic()
-        while not self._add(self._encode(token), *expiry):
+        while not self._add(token, *expiry):
             if not blocking or (patience is not None and monotonic() + sleep > start + patience):
                 return False
             time.sleep(sleep)
@@ -85,14 +86,14 @@ class Lock:
         return bool(self._execute((b"EXISTS", self.name)))
 
     def owned(self) -> bool:
-        return self._token is not None and self._execute((b"GET", self.name)) == self._encode(self._token)
+        return self._token is not None and self._execute((b"GET", self.name)) == self._token
 
     @property
-    def _token(self) -> object:
+    def _token(self) -> bytes | None:
         return getattr(self.local, "token", None)
 
-    def _expire(self, token: object, time_ms: bytes, mode: bytes) -> None:
+    def _expire(self, token: bytes | None, time_ms: bytes, mode: bytes) -> None:
         if token is None:
             raise LockError("the lock was not acquired")
-        if not self._execute((b"EVAL", EXPIRE_IF_EQUAL, b"1", self.name, self._encode(token), time_ms, mode)):
+        if not self._execute((b"EVAL", EXPIRE_IF_EQUAL, b"1", self.name, token, time_ms, mode)):
             raise LockNotOwnedError("the lock has expired or was removed")
