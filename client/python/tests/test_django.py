@@ -236,3 +236,11 @@ def test_a_lock_works_with_a_codec_that_adds_random_bytes(backend):
     with backend(codec=codec).lock("job", timeout=1000) as lock:
         assert lock.owned() and lock.extend(1)
     assert not lock.locked()
+
+
+def test_a_reload_does_not_undo_expire(backend):
+    cache = backend(soft_ttl=0.001, near_bytes=0)
+    cache.set("key", "old", 9000)
+    time.sleep(0.01)
+    cache.get_or_set("key", lambda: cache.expire("key", 500), 9000)
+    assert 0 < cache.ttl("key") <= 500

@@ -132,6 +132,9 @@ class Cluster:
         entries = {name: leases.lifetime.arguments(values[name]) for name in tokens if name in values}
         replies = await self.attempt([(b"HOARD.FILL", name, tokens[name], *it) for name, it in entries.items()])
         filled = {name for name, reply in zip(entries, replies, strict=True) if reply == 1}
+        if monotonic() < leases.ends_at:
+            # The lease has not expired. If no marker has used it, a write has voided it, such as a new time to live.
+            witnesses = {name: it for name, it in witnesses.copy().items() if is_marker(it)}
         if late := [name for name, reply in zip(entries, replies, strict=True) if reply == 0 and name in witnesses]:
             replies = await self.attempt([(b"HOARD.SET", it, *entries[it], b"IFEQ", witnesses[it]) for it in late])
             filled.update(name for name, reply in zip(late, replies, strict=True) if reply == b"OK")
