@@ -5,11 +5,11 @@
 //! That depends on these properties of openraft. Check them in its source before each update:
 //!
 //! 1. A follower rejects candidates for `election_timeout_max` after each message of its leader, and a leader for as long after
-//!    a quorum has acknowledged one (`Engine::handle_vote_req`). Pre-votes have no exception, and votes have two:
-//!    - The target of a transfer by that same leader. The leader [revokes](AtomicLease::revoke) its lease first.
-//!    - That leader itself. It campaigns only after a failed transfer, or with a pre-vote.
+//!    a quorum has acknowledged one (`Engine::handle_vote_req`). There are two exceptions:
+//!    - That leader has sent a transfer. `network.rs` first [revokes](AtomicLease::revoke_term) the lease of its term.
+//!    - That leader is the candidate. It campaigns only after a failed transfer, or with a pre-vote.
 //! 2. `last_quorum_acked` is never later than the send time of a message that a quorum has accepted
-//!    (`InflightAppendQueue::drain_acked`).
+//!    (`InflightAppendQueue`, `HeartbeatWorker`). Conflicts and late responses count, too.
 //! 3. A new leader appends an entry at once, so a candidate with an older log cannot replace it after it has served a read.
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,6 +29,8 @@ const DEADLINE_MASK: u64 = (1 << DEADLINE_BITS) - 1;
 pub(crate) struct AtomicLease {
     origin: Instant,
     word: AtomicU64,
+    /// No lease is granted in this term or an earlier one, because leadership was or is being transferred.
+    revoked_term: AtomicU64,
 }
 
 /// A copy of the lease at one moment. It is valid only if [`crate::RaftReplica::is_lease_valid`] confirms it
@@ -47,7 +49,7 @@ impl LeaderLease {
 impl AtomicLease {
     /// Creates the word without a lease.
     pub(crate) fn new(now: Instant) -> Self {
-        Self { origin: now, word: AtomicU64::new(0) }
+        Self { origin: now, word: AtomicU64::new(0), revoked_term: AtomicU64::new(0) }
     }
 
     /// Grants or renews the lease for a term until a deadline.
@@ -64,6 +66,17 @@ impl AtomicLease {
     /// Revokes the lease at once.
     pub(crate) fn revoke(&self) {
         self.word.store(0, Ordering::SeqCst);
+    }
+
+    /// Revokes the lease for the rest of this term, so that the next leader need not wait for it to expire.
+    pub(crate) fn revoke_term(&self, term: u64) {
+        self.revoked_term.fetch_max(term, Ordering::SeqCst);
+        self.revoke();
+    }
+
+    /// Returns true if no more leases may be granted in this term.
+    pub(crate) fn is_term_revoked(&self, term: u64) -> bool {
+        self.revoked_term.load(Ordering::SeqCst) >= term
     }
 
     /// The current lease; `None` if there is none or it has expired at `now`.

@@ -431,6 +431,8 @@ impl RaftNetworkV2<Types> for RaftClient {
         request: TransferLeaderRequest<Types>,
         _option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<Types>> {
+        // The transfer may be openraft's own, or run in a later term than the one in which it was requested.
+        self.lease.revoke_term(request.from_leader().leader_id.term);
         let encode = |body: &mut BytesMut| codec::encode_transfer(body, &request);
         self.call(ConnectionClass::Control, RaftMessageKind::Transfer, encode).await?;
         Ok(Ok(()))
@@ -545,6 +547,17 @@ mod tests {
         let mut sender = sender();
         append(sender.log.clone(), 1).await;
         assert_eq!(request_times(&mut sender, 1, 4).await, [0, 0, 10, 20]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_transfer_revokes_the_lease_of_its_own_term() {
+        let mut sender = sender();
+        sender.lease.grant(2, Instant::now() + Duration::from_secs(1));
+        let vote = Vote::new_committed(2, ReplicaId::new(1));
+        let request = TransferLeaderRequest::new(vote, ReplicaId::new(2), None);
+        let _unreachable = sender.transfer_leader(request, RPCOption::new(CONTROL_TIMEOUT)).await;
+        assert_eq!(sender.lease.current(Instant::now()), None);
+        assert!(sender.lease.is_term_revoked(2) && !sender.lease.is_term_revoked(3));
     }
 
     #[tokio::test(start_paused = true)]

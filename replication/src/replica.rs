@@ -180,9 +180,7 @@ pub struct RaftReplica {
     pub(crate) durability: Arc<Durability>,
     pub(crate) ticker: Ticker,
     pressure: pressure::FollowerPressure,
-    lease: Arc<AtomicLease>,
-    /// No lease is granted in this term or an earlier one, because leadership was or is being transferred.
-    lease_revoked_term: AtomicU64,
+    pub(crate) lease: Arc<AtomicLease>,
     /// Voters of the membership in force.
     voters_count: AtomicUsize,
     /// No lease without a deadline is granted in this term or an earlier one: the sole voter has requested
@@ -258,7 +256,6 @@ impl RaftReplica {
             ticker,
             pressure,
             lease,
-            lease_revoked_term: AtomicU64::new(0),
             voters_count: AtomicUsize::new(0),
             sole_lease_revoked_term: AtomicU64::new(0),
             sole_after: AtomicU64::new(u64::MAX),

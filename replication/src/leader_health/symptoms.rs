@@ -23,7 +23,8 @@ impl RaftReplica {
         let leads = state.leader.is_some_and(|it| it.replica == spec.replica);
         let acked = self.raft().metrics().borrow_watched().last_quorum_acked;
         // A sole voter needs no acknowledgements, so its last one may be old.
-        let is_monitored = leads && !self.is_lease_revoked(state.term) && self.voters_count() > 1;
+        let is_monitored =
+            leads && !self.lease.is_term_revoked(state.term) && self.voters_count() > 1;
         let now = Instant::now();
         let lease = match acked {
             _ if is_monitored && !state.ready => {

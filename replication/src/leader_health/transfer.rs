@@ -85,7 +85,7 @@ impl RaftReplica {
 
     async fn transfer(&self, target: Option<ReplicaId>) {
         let Some(Targets { term, first, second }) = self.targets(target) else { return };
-        self.revoke_lease(term);
+        self.lease.revoke_term(term);
         // The timeout that openraft has for the request.
         let timeout = Duration::from_millis(self.spec().timers.election_ms_min.into());
         for target in [first].into_iter().chain(second) {

@@ -25,21 +25,10 @@ const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 const READY_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 impl RaftReplica {
-    /// Stops granting leases in this term, so that the next leader need not wait for one to expire.
-    pub(crate) fn revoke_lease(&self, term: u64) {
-        self.lease_revoked_term.fetch_max(term, Ordering::SeqCst);
-        self.lease.revoke();
-    }
-
     /// Makes a leader notice at once that an entry has [suspended](crate::StateMachine::is_suspended) its state. It
     /// notices the end of that by itself.
     pub fn update_readiness(&self) {
         self.suspended.notify_one();
-    }
-
-    /// Returns true if no more leases are granted in this term.
-    pub(crate) fn is_lease_revoked(&self, term: u64) -> bool {
-        self.lease_revoked_term.load(Ordering::SeqCst) >= term
     }
 
     /// Prepares for a second voter. A sole voter's lease has no deadline, so it must end before another
@@ -160,7 +149,7 @@ impl RaftReplica {
         let term = observed.leadership.term;
         let allowed = || {
             let sole = matches!(observed.lease, ObservedLease::Unlimited);
-            !self.is_lease_revoked(term)
+            !self.lease.is_term_revoked(term)
                 && (!sole || self.sole_lease_revoked_term.load(Ordering::SeqCst) < term)
         };
         if !observed.leadership.ready || self.is_volatile() || !allowed() {
