@@ -42,7 +42,7 @@ fn read_and_load(cluster: &mut Cluster, connection: &Connection) {
 #[test]
 fn each_leader_estimates_the_hit_ratio_for_the_memory_of_all_its_replicas() {
     let builder = Cluster::builder(3).partitions(3).maxmemory(2 << 20, Policy::AllKeysLru);
-    let mut cluster = builder.build(610);
+    let mut cluster = builder.build(611);
     cluster.wait_stable();
     cluster.wait(5 * SECOND);
     let connection = cluster.open_connection(1, Port::AnyKey);
