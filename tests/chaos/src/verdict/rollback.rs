@@ -119,11 +119,13 @@ fn until(object: &[Operation], now: u64) -> Vec<Operation> {
 
 /// Returns the history in which the first undone answer is that at `point`.
 fn undo(object: &[Operation], point: u64, crashed: u64) -> Vec<Operation> {
+    // Of the simultaneous answers to a pipeline, the first ones may remain.
+    let is_single = object.iter().filter(|it| done_at(it) == Some(point)).count() == 1;
     let mut object = object.to_vec();
     for operation in object.iter_mut().filter(|it| it.invoked <= crashed) {
         let Some(at) = done_at(operation).filter(|&at| at >= point) else { continue };
         // A node that survives may execute a request after the recovery.
-        let is_undone = operation.invoked > point && at <= crashed;
+        let is_undone = (operation.invoked > point || at == point && is_single) && at <= crashed;
         operation.outcome = if is_undone { Outcome::Refused { at } } else { Outcome::Unknown };
     }
     object
