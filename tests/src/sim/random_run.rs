@@ -1,7 +1,7 @@
 //! Random runs: clients access a few keys while hosts, processes, links and clocks fail at random. Then all
 //! faults end, the cluster must become stable, and the history is returned for checking.
 //!
-//! The seed selects each [setting](settings) independently. Faults stay within the product's guarantees: a host may lose its
+//! The seed selects each setting independently. Faults stay within the product's guarantees: a host may lose its
 //! memory only while other copies have its data. All other faults occur without this condition, and concurrently.
 
 mod combined;
