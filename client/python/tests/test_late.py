@@ -87,3 +87,48 @@ def test_a_late_result_is_stored_if_its_loader_blocks_the_event_loop(node, name)
 
     leases = itertools.count(LEASE, LEASE)
     assert until(lambda: asyncio.run(is_stored(next(leases))))
+
+
+def test_a_marker_soon_expires_without_its_process(late_load, client, name):
+    held, key = late_load()
+    lives = client.ttl(f"{name}:{key}")
+    held.finish()
+    assert 0 < lives < 60
+
+
+@pytest.fixture
+def renewals(monkeypatch, client):
+    """Waits for two more attempts to renew a marker."""
+    monkeypatch.setattr("scatterhoard._late.RENEWAL_SECONDS", 0.01)
+
+    def count():
+        return client.info("commandstats")["cmdstat_hoard.get"]["calls"]
+
+    def wait():
+        start = count()
+        until(lambda: count() > start + 2)
+
+    return wait
+
+
+def test_a_marker_is_renewed_with_the_documented_rules(renewals, connect, late_load, node, client, name):
+    client.execute_command("ACL", "SETUSER", name, "on", ">pass", f"~{name}:*", *RULES.split())
+    held, key = late_load(url=node.url().replace("//", f"//{name}:pass@"))
+    first = client.pexpiretime(f"{name}:{key}")
+    until(lambda: client.pexpiretime(f"{name}:{key}") > first)
+    assert held.finish() == connect().get(key) == "late"
+
+
+def test_a_renewal_does_not_restore_an_invalidated_marker(renewals, connect, late_load, name):
+    (held, key), other = late_load(), connect()
+    renewals()
+    other.invalidate_tag(name)
+    renewals()
+    assert (held.finish(), other.get(key)) == ("late", None)
+
+
+def test_a_renewal_leaves_the_lease_of_another_caller_valid(renewals, connect, late_load):
+    first, key = late_load()
+    second = HeldLoad(connect(), key, "second")
+    renewals()
+    assert (second.finish(), first.finish(), connect().get(key)) == ("second", "late", "second")
