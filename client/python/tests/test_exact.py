@@ -26,8 +26,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from servers import ROOT
 
-from scatterhoard import Cache
-from scatterhoard._codec import Codec, Unreadable
+from scatterhoard import Cache, _exact
+from scatterhoard._codec import TABLE_BYTES_MIN, Codec, Unreadable
 from scatterhoard._format import marker, stamped, wrap
 
 # The second 2:30 of that night.
@@ -261,7 +261,48 @@ def containers(parts):
 @generated
 @given(st.recursive(typed_leaves, containers, max_leaves=6), st.sampled_from(["msgpack", "json"]))
 def test_generated_values_come_back_as_they_were(typed, codec):
-    assert list(map(repr, call_twice(*typed, codec)[:2])) == [repr(typed[1])] * 2
+    table = tuple[list[typed[0]], str], ([typed[1]] * 3, "a" * TABLE_BYTES_MIN)
+    for kind, value in typed, table:
+        assert list(map(repr, call_twice(kind, value, codec)[:2])) == [repr(value)] * 2
+
+
+@dataclass
+class Row:
+    cell: Any = field(compare=False)
+
+
+ROWS = [lambda it: {"id": 1, "cell": it}, lambda it: [1, it], lambda it: Span(1, it), Row, Event]
+# Many are equal, but all can be told apart.
+CELLS = [
+    *(None, 0, False, 0.0, -0.0, 2, Level.HIGH, Decimal(2), Decimal("2.0"), b"a", bytearray(b"a"), [], [[]], Names()),
+    *(
+        {0},
+        {False},
+        frozenset({0}),
+        {0: 1, 1: 1},
+        {1: 1, 0: 1},
+        {False: 1, 1: 1},
+        Counter([0, 1]),
+        UUID(int=1),
+        Id(int=1),
+    ),
+    *(datetime(2031, 1, 1, tzinfo=it) for it in (UTC, ZoneInfo("UTC"), timezone(timedelta(0), "GMT"))),
+    *(time(1), time(1, fold=1)),
+]
+
+
+@pytest.mark.parametrize("row", ROWS)
+def test_the_comparison_by_columns_finds_a_difference_in_one_cell(row):
+    for one, other in itertools.permutations(CELLS, 2):
+        for rest in one, other, "text":
+            assert not _exact.need_no_patch(*([[row(rest), row(rest), row(it)]] for it in (one, other)))
+
+
+@pytest.mark.parametrize("row", [ROWS[0], ROWS[1], Row])
+def test_plain_rows_are_not_compared_one_by_one(row, monkeypatch):
+    monkeypatch.delattr(_exact, "difference")
+    rows = [row(it) for it in (None, 1000, 1.5, "text", ["a"], MOMENT.astimezone(UTC))] * 50
+    assert call_twice(list[type(rows[0])], rows) == (rows, rows, True)
 
 
 @st.composite

@@ -19,6 +19,8 @@ HEADERS = {"msgpack": 0x80, "json": 0x81, "pickle": 0x84}
 CODEC_NAMES = {0: "msgpack", 1: "json", 2: "bincode", 3: "raw", 4: "pickle"}
 # The first number that the format leaves to applications.
 CUSTOM_HEADER = 0x88
+# A comparison by columns is slower for a few rows.
+TABLE_BYTES_MIN = 512
 OTHER_CODEC = "or use codec='pickle' or your own codec"
 
 
@@ -96,6 +98,8 @@ class Codec:
         except (TypeError, OverflowError, msgspec.MsgspecError) as error:
             raise_interruption(error)
             raise _rejection(value, error, self._advice()) from error
+        if _is_same_table(value, decoded, len(body)):
+            return body, b""
         if decoded != value:
             _check_types(value, decoded, self._advice())
         return body, _patch(value, decoded)
@@ -132,12 +136,22 @@ def _decoder(module: Any, value_type: Any) -> Callable[[bytes], Any]:
     return decode
 
 
+def _is_same_table(value: Any, decoded: Any, size_bytes: int) -> bool:
+    """A shortcut for large values. After false, the comparison of each part decides, and reports errors."""
+    try:
+        return size_bytes >= TABLE_BYTES_MIN and _exact.need_no_patch([value], [decoded])
+    except Exception as error:
+        raise_interruption(error)
+        return False
+
+
 def _patch(value: Any, decoded: Any) -> bytes:
     try:
         if not (difference := _exact.difference(value, decoded, _exact.Mode.PARTIAL)):
             return b""
         patch = msgspec.msgpack.encode(difference)
-        if _exact.difference(value, _exact.apply(msgspec.msgpack.decode(patch), decoded)):
+        restored = _exact.apply(msgspec.msgpack.decode(patch), decoded)
+        if not _is_same_table(value, restored, len(patch)) and _exact.difference(value, restored):
             raise _exact.Altered("decoding would change it; convert it to plain data")
     # Comparisons and properties can raise anything.
     except Exception as error:

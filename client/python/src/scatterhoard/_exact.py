@@ -18,10 +18,13 @@ import hashlib
 import logging
 import re
 import sys
+from array import array
 from collections import Counter, OrderedDict, defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
 from enum import Enum, auto
+from itertools import chain, compress, repeat
+from operator import attrgetter, is_
 from pathlib import Path
 from types import MemberDescriptorType
 from typing import Any, NamedTuple, TypeAlias
@@ -111,8 +114,8 @@ def difference(value: Any, decoded: Any, mode: Mode = Mode.COMPARE) -> Patch | N
     kind = kind if is_same_kind and not is_whole else real_class(kind)
     if leaf := LEAVES.get(kind):
         description = leaf.describe(value)
-        is_same = not is_whole and kind is type(decoded) and description == leaf.describe(decoded)
-        if is_same and not _has_foreign_zone(value, decoded):
+        is_like = not is_whole and kind is type(decoded) and not _has_foreign_zone(value, decoded)
+        if is_like and description == leaf.describe(decoded):
             return None
         return [kind.__name__, description, _type_name(decoded)]
     if is_same_kind and value is not decoded and _is_record(kind):
@@ -129,6 +132,68 @@ def difference(value: Any, decoded: Any, mode: Mode = Mode.COMPARE) -> Patch | N
         return ["instance", kind.__module__, kind.__qualname__, difference(argument, MISSING), _type_name(decoded)]
     result = "changed" if is_same_kind else "lost" if decoded is MISSING else f"read as {type(decoded).__qualname__}"
     raise Altered(f"a {kind.__qualname__} would be {result}; convert it to plain data")
+
+
+def need_no_patch(values: list[Any], decoded: list[Any]) -> bool:
+    """Returns true only if `difference` would find none in any pair; false if it must decide.
+
+    It compares the same field of all rows at once, so that the loops over rows run in C.
+    """
+    if all(map(is_, values, decoded)):
+        return True
+    kinds: set[type] = set(map(type, values))
+    if len(kinds) > 1:
+        for kind in kinds:
+            has_kind = list(map(is_, map(type, values), repeat(kind)))
+            if not need_no_patch(list(compress(values, has_kind)), list(compress(decoded, has_kind))):
+                return False
+        return True
+    (kind,) = kinds
+    if not set(map(type, decoded)) <= ({tuple, list} if kind is tuple else kinds):
+        return False
+    if kind in (list, tuple, dict):
+        return _parts_need_no_patch(kind, values, decoded)
+    if kind in LEAVES:
+        return _are_same_leaves(kind, values, decoded)
+    if kind in (set, frozenset):
+        return set(map(type, chain(*values, *decoded))) in (set(), {str}, {int}) and values == decoded
+    if not _is_record(kind) or _runs_code(kind) or isinstance(values[0], dict):
+        return False
+    # A field that is also in the class may be a descriptor.
+    described = [name for name in getattr(kind, "__dataclass_fields__", ()) if hasattr(kind, name)]
+    for name in {"__dict__", *described, *_slots(kind)}:
+        if not need_no_patch(*(list(map(getattr, it, repeat(name), repeat(MISSING))) for it in (values, decoded))):
+            return False
+    return True
+
+
+def _parts_need_no_patch(kind: type, values: list[Any], decoded: list[Any]) -> bool:
+    lengths = list(map(len, values))
+    if lengths != list(map(len, decoded)):
+        return False
+    parts, others = _joined(values), _joined(decoded)
+    if kind is dict:
+        if not need_no_patch(parts, others):
+            return False
+        parts, others = _joined(map(dict.values, values)), _joined(map(dict.values, decoded))
+    # The columns of a table mostly have one type each.
+    width = lengths[0] if lengths[0] < len(lengths) == lengths.count(lengths[0]) else 1
+    return all(map(need_no_patch, *([it[column::width] for column in range(width)] for it in (parts, others))))
+
+
+def _joined(collections: Iterable[Any]) -> list[Any]:
+    return list(chain.from_iterable(collections))
+
+
+def _are_same_leaves(kind: type, values: list[Any], decoded: list[Any]) -> bool:
+    if kind in SIMPLE:
+        return values == decoded
+    if kind is float:
+        return array("d", values).tobytes() == array("d", decoded).tobytes()
+    if kind in (DATETIME, dates.time):
+        ignored_by_equality = attrgetter("tzinfo"), attrgetter("fold")
+        return values == decoded and all(all(map(is_, map(it, values), map(it, decoded))) for it in ignored_by_equality)
+    return list(map(LEAVES[kind].describe, values)) == list(map(LEAVES[kind].describe, decoded))
 
 
 def apply(patch: Patch, decoded: Any, is_whole: bool = False) -> Any:
@@ -205,7 +270,9 @@ def _apply_parts(patch: Patch, decoded: Any, is_whole: bool) -> Any:
 
 
 def _has_foreign_zone(value: Any, decoded: Any) -> bool:
-    return type(getattr(value, "tzinfo", None)) is dates.timezone and type(decoded.tzinfo) is not dates.timezone
+    zone = getattr(value, "tzinfo", None)
+    is_restorable = type(zone) is dates.timezone or (type(zone) is ZoneInfo and bool(zone.key))
+    return is_restorable and type(decoded.tzinfo) is not type(zone)
 
 
 def _collection_difference(value: Any, decoded: Any, mode: Mode) -> Patch | None:
@@ -255,6 +322,7 @@ def _runs_code(kind: type) -> bool:
     return hasattr(kind, "__post_init__") or hasattr(kind, "__attrs_post_init__") or has_validators(kind)
 
 
+@functools.lru_cache(maxsize=1024)
 def _is_record(kind: type) -> bool:
     marks = "_fields", "__struct_fields__", "__attrs_attrs__"
     return dataclasses.is_dataclass(kind) or is_model(kind) or any(hasattr(kind, it) for it in marks)
@@ -262,6 +330,8 @@ def _is_record(kind: type) -> bool:
 
 @functools.lru_cache
 def _slots(kind: type) -> list[str]:
+    if issubclass(kind, tuple):
+        return list(getattr(kind, "_fields", ()))
     return [name for base in kind.__mro__ for name, it in vars(base).items() if type(it) is MemberDescriptorType]
 
 
@@ -272,8 +342,7 @@ def _fields(record: Any) -> dict[str, Any]:
         return record
     if not _is_record(kind):
         raise ValueError("the value has another shape")
-    names = getattr(record, "_fields", ()) if isinstance(record, tuple) else _slots(kind)
-    fields = {name: it for name in names if (it := getattr(record, name, MISSING)) is not MISSING}
+    fields = {name: it for name in _slots(kind) if (it := getattr(record, name, MISSING)) is not MISSING}
     if dataclasses.is_dataclass(kind):
         # The default of a field with `init=False` is only in the class.
         fields |= {it.name: getattr(record, it.name) for it in dataclasses.fields(kind) if hasattr(record, it.name)}
