@@ -227,7 +227,7 @@ def test_a_late_load_that_fails_leaves_no_key(backend):
 def test_a_late_load_blocks_no_lock(backend):
     cache = backend(lease=0.3)
     lock = cache.lock("key", blocking=False)
-    cache.get_or_set("key", lambda: time.sleep(0.35) or lock.acquire())
+    cache.get_or_set("key", lambda: time.sleep(0.35) or lock.locked() or lock.acquire())
     assert lock.owned()
 
 

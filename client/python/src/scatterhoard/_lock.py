@@ -11,6 +11,7 @@ from typing import Any, Self
 from redis import exceptions
 
 from ._clock import monotonic
+from ._format import is_marker
 from ._resp import Command, Reply
 from ._scripts import EXPIRE_IF_EQUAL
 from ._settings import milliseconds
@@ -83,7 +84,8 @@ class Lock:
         return self.extend(self.timeout or 0, replace_ttl=True)
 
     def locked(self) -> bool:
-        return bool(self._execute((b"EXISTS", self.name)))
+        stored = self._execute((b"GET", self.name))
+        return stored is not None and not is_marker(stored)
 
     def owned(self) -> bool:
         return self._token is not None and self._execute((b"GET", self.name)) == self._token
