@@ -78,10 +78,12 @@ class BaseCache(Generic[V]):
 
 
 def load_one(loader: Callable[[], Any]) -> Loader:
-    async def load(missing: list[bytes]) -> dict[bytes, Any]:
-        return {missing[0]: await LoaderCall(loader)}
+    # Not a closure, whose annotations would be evaluated at each read.
+    return functools.partial(_load_one, loader)
 
-    return load
+
+async def _load_one(loader: Callable[[], Any], missing: list[bytes]) -> dict[bytes, Any]:
+    return {missing[0]: await LoaderCall(loader)}
 
 
 def load_many(loader: Callable[[list[K]], Any], keys: Mapping[bytes, K]) -> Loader:

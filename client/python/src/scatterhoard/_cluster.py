@@ -4,6 +4,7 @@ A job in the background retries invalidations, as long as there are any.
 """
 
 import contextlib
+import functools
 import logging
 import math
 import re
@@ -56,20 +57,14 @@ class Leases:
 
 def token_of(reply: Reply) -> bytes | None:
     """Returns the token in a reply to `HOARD.GET`, if it grants a load lease."""
-    match reply:
-        case [b"load", token, _] | [b"stale", _, token, _] if token is not None:
-            return token if isinstance(token, bytes) else b"%d" % token
-    return None
-
-
-def _without_marker(reply: Reply) -> Reply:
-    """A marker is a miss: `["load", token or None, marker]`."""
-    if type(reply) is list and len(reply) == 4 and is_marker(reply[1]):
-        return [b"load", token_of(reply), reply[1]]
-    return reply
+    if type(reply) is not list or reply[0] not in (b"load", b"stale"):
+        return None
+    token = reply[-2]
+    return b"%d" % token if isinstance(token, int) else token
 
 
 def marker_of(reply: Reply) -> bytes | None:
+    """A read returns a marker as a miss: `["load", token or None, marker]`."""
     return reply[2] if reply[0] == b"load" and isinstance(reply[2], bytes) else None
 
 
@@ -90,7 +85,7 @@ class Cluster:
         self._channel = self.link.channel
         self._breaker = Breaker()
         self._patience = PATIENT_TIMEOUTS * settings.timeout
-        self._lease_arguments = (b"LEASE", milliseconds(settings.lease), b"STALE")
+        self._lease_ms = milliseconds(settings.lease)
         self._retrying = threading.Lock()
         self._has_joined = False
         self._is_closed = False
@@ -100,7 +95,7 @@ class Cluster:
 
     async def peek(self, names: Sequence[bytes]) -> list[Reply]:
         """Returns the replies of `HOARD.GET`. Raises the first error."""
-        replies = await self._read([(b"HOARD.GET", name) for name in names], self._patience, self._keep)
+        replies = await self._read([(b"HOARD.GET", name) for name in names], self._patience, {})
         for reply in replies:
             if isinstance(reply, Error):
                 raise NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
@@ -108,19 +103,13 @@ class Cluster:
 
     async def peek_briefly(self, name: bytes) -> Reply:
         """Returns the reply of `HOARD.GET`, or an error."""
-        return (await self._read([(b"HOARD.GET", name)], self._settings.timeout, self._keep))[0]
+        return (await self._read([(b"HOARD.GET", name)], self._settings.timeout, {}))[0]
 
-    async def lookup(self, names: Sequence[bytes], held: dict[bytes, bytes]) -> list[Reply]:
+    def lookup(self, names: Sequence[bytes], held: dict[bytes, bytes]) -> Awaitable[list[Reply]]:
         """Returns the replies of `HOARD.GET` with a lease, or errors. Adds tokens to `held` as they arrive, so that a
         caller who is interrupted can release them."""
-
-        def on_reply(command: Command, reply: Reply, sent_at: float) -> None:
-            self._keep(command, reply, sent_at)
-            if token := token_of(reply):
-                held[command[1]] = token
-
-        commands = [(b"HOARD.GET", name, *self._lease_arguments) for name in names]
-        return await self._read(commands, self._settings.timeout, on_reply)
+        commands = [(b"HOARD.GET", name, b"LEASE", self._lease_ms, b"STALE") for name in names]
+        return self._read(commands, self._settings.timeout, held)
 
     async def attempt(self, commands: Sequence[Command]) -> list[Reply]:
         """Sends commands that may be repeated, and that may fail. Returns replies or errors."""
@@ -258,15 +247,19 @@ class Cluster:
             return InDoubt(str(error)) if has_begun and isinstance(error, NotDone) else error
         return count
 
-    async def _read(self, commands: Sequence[Command], timeout: float, on_read: OnReply) -> list[Reply]:
+    def _read(self, commands: Sequence[Command], timeout: float, held: dict[bytes, bytes]) -> Awaitable[list[Reply]]:
+        on_read = functools.partial(self._on_read, held)
+        if self._pending.has_had_any and self._pending.may_cover_any():
+            return self._read_uncovered(commands, timeout, on_read)
+        return self._call(commands, timeout, on_read=on_read)
+
+    async def _read_uncovered(self, commands: Sequence[Command], timeout: float, on_read: OnReply) -> list[Reply]:
         """A key that a pending invalidation covers gets the reply `PENDING`."""
-        if not self._pending.may_cover_any():
-            return [_without_marker(it) for it in await self._call(commands, timeout, on_read=on_read)]
         self._start_retries()
         # The cluster may still have a value that is known to be old.
         sent = [command for command in commands if not self._pending.covering(command[1])]
         replies = dict(zip(sent, await self._call(sent, timeout, on_read=on_read), strict=True))
-        return [_without_marker(replies.get(command, PENDING)) for command in commands]
+        return [replies.get(command, PENDING) for command in commands]
 
     async def _call(
         self, commands: Sequence[Command], timeout: float, *, on_read: OnReply | None = None, is_repeatable: bool = True
@@ -295,7 +288,8 @@ class Cluster:
             if isinstance(reply, Error):
                 break
         else:
-            self._record_success()
+            if self._breaker.failures_count:
+                self._record_success()
             return replies
         retried = Unavailable if is_repeatable else NotDone
         latest = replies[0]
@@ -347,11 +341,18 @@ class Cluster:
             self._has_warned = True
             log.warning("cache %s: the cluster refused a command: %s", self._settings.name, refusal)
 
+    def _on_read(self, held: dict[bytes, bytes], command: Command, reply: Reply, sent_at: float) -> None:
+        if type(reply) is list:
+            if len(reply) == 4 and is_marker(reply[1]):
+                reply[:] = b"load", token_of(reply), reply[1]
+            if reply[0] != b"value" and (token := token_of(reply)):
+                held[command[1]] = token
+        if self.near.bytes_max:
+            self._keep(command, reply, sent_at)
+
     def _keep(self, command: Command, reply: Reply, sent_at: float) -> None:
         """Adds the reply of `HOARD.GET` to the near cache."""
-        if not self.near.bytes_max:
-            return
-        match _without_marker(reply):
+        match reply:
             case [b"value", stored, fresh_ms, lives_ms]:
                 seconds = min(_seconds(fresh_ms), _seconds(lives_ms))
             case [b"negative", lives_ms]:

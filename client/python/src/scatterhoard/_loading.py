@@ -15,7 +15,7 @@ import os
 import threading
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
 from contextvars import ContextVar
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
 
 from ._clock import monotonic
@@ -76,14 +76,14 @@ class Call:
     tick: int
     started_at: float
     prefers_stored: bool
+    flights: dict[bytes, Flight]
+    """Those that it owns and has not completed."""
+    held: dict[bytes, bytes]
+    """The tokens that it must use or release."""
+    markers: dict[bytes, bytes]
+    values: dict[bytes, Any]
     asked_at: float = 0.0
     """The start of the last lookup."""
-    flights: dict[bytes, Flight] = field(default_factory=dict)
-    """Those that it owns and has not completed."""
-    held: dict[bytes, bytes] = field(default_factory=dict)
-    """The tokens that it must use or release."""
-    markers: dict[bytes, bytes] = field(default_factory=dict)
-    values: dict[bytes, Any] = field(default_factory=dict)
 
     def hand_over(self, tokens: dict[bytes, bytes]) -> dict[bytes, bytes]:
         for name in tokens:
@@ -126,7 +126,7 @@ class Core:
     def get_near(self, name: bytes, codec: Codec) -> Any:
         """Returns the value, None for a missing value, or `...` if the near cache cannot answer."""
         entry = self.near.get(name, monotonic())
-        if entry is None or self.pending.covering(name):
+        if entry is None or (self.pending.has_had_any and self.pending.covering(name)):
             return ...
         try:
             value = None if entry.stored is None else codec.decode(entry.stored)
@@ -143,7 +143,8 @@ class Core:
     async def get(self, names: Sequence[bytes], codec: Codec) -> dict[bytes, Any]:
         """Returns the entries that the cluster has."""
         values = {}
-        for name, reply in zip(names, await self.cluster.peek(names), strict=True):
+        for index, reply in enumerate(await self.cluster.peek(names)):
+            name = names[index]
             try:
                 if reply[0] in (b"value", b"stale"):
                     values[name] = codec.decode(reply[1])
@@ -196,7 +197,7 @@ class Core:
     ) -> dict[bytes, Any]:
         """Returns a value or None for each of the names, which must differ. With `prefers_stored`, a value that was
         stored during the load replaces the result of the loader."""
-        call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored)
+        call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored, {}, {}, {}, {})
         alone = []
         for name in names:
             if len(name) > KEY_BYTES_MAX:
@@ -221,7 +222,7 @@ class Core:
                 raise
             finally:
                 # After an exception. The callers that wait for a flight without an error try again.
-                for name in list(call.flights):
+                for name in list(call.flights) if call.flights else ():
                     self._land(call, name)
             if not joined:
                 break
@@ -324,7 +325,8 @@ class Core:
             replies = await self.cluster.lookup(names, call.held)
             misses = {}
             stale = {}
-            for name, reply in zip(names, replies, strict=True):
+            for index, name in enumerate(names):
+                reply = replies[index]
                 if not self._land_hit(call, name, reply, read_at):
                     misses[name] = reply
                 elif reply[0] == b"stale" and token_of(reply):

@@ -25,11 +25,11 @@ class Breaker:
     """
 
     def __init__(self) -> None:
-        self._failures = 0
+        self.failures_count = 0
         self._open_until = 0.0
 
     def allows_call(self, now: float) -> bool:
-        if self._failures < BREAKER_FAILURES:
+        if self.failures_count < BREAKER_FAILURES:
             return True
         if now < self._open_until:
             return False
@@ -38,18 +38,21 @@ class Breaker:
 
     def record_success(self) -> bool:
         """Returns true if this ends a series of failures."""
-        failures, self._failures = self._failures, 0
+        failures, self.failures_count = self.failures_count, 0
         return failures > 0
 
     def record_failure(self, now: float) -> bool:
         """Returns true if this begins a series of failures."""
-        self._failures += 1
+        self.failures_count += 1
         self._open_until = now + BREAKER_PAUSE_SECONDS
-        return self._failures == 1
+        return self.failures_count == 1
 
 
 class PendingInvalidations:
     """Commands that the cluster has not confirmed, the oldest first."""
+
+    has_had_any = False
+    """False until an invalidation of any cache of this process fails. It saves each read a call."""
 
     def __init__(self, count_max: int, databases: frozenset[tuple[str, int]] = frozenset()) -> None:
         self.numbers: dict[Command, int] = {}
@@ -70,6 +73,7 @@ class PendingInvalidations:
         dropped = 0
         with self._lock:
             for command in commands:
+                PendingInvalidations.has_had_any = True
                 if self.numbers.pop(command, None) is None and len(self.numbers) >= self._count_max:
                     dropped += 1
                 else:

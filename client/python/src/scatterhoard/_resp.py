@@ -15,8 +15,9 @@ Reply: TypeAlias = Any
 
 TRANSIENT_CODES = ("CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "BUSY", "LOADING")
 BULK, INTEGER, ARRAY, PUSH, MAP, TEXT, NULL, ERROR = KINDS = b"$:*>%+_-"
-# Formatting a number takes longer than looking it up.
-LENGTHS = [b"$%d" % length for length in range(256)]
+# The most frequent commands. This is faster than a loop over their arguments.
+PEEK = b"*2\r\n$9\r\nHOARD.GET\r\n$%d\r\n%b\r\n"
+LOOKUP = b"*5\r\n$9\r\nHOARD.GET\r\n$%d\r\n%b\r\n$5\r\nLEASE\r\n$%d\r\n%b\r\n$5\r\nSTALE\r\n"
 # The reply of `HOARD.GET` for a hit, before and after the value. They are faster than `_parse`.
 HIT_START = re.compile(rb"\*4\r\n\$5\r\nvalue\r\n\$(\d{1,10})\r\n")
 HIT_END = re.compile(rb"\r\n:(-?\d+)\r\n:(-?\d+)\r\n")
@@ -39,15 +40,18 @@ class _Incomplete(Exception):
 
 
 def pack(commands: Sequence[Command]) -> bytes:
-    lines = []
+    parts = []
     for command in commands:
-        lines.append(b"*%d" % len(command))
-        for argument in command:
-            length = len(argument)
-            lines.append(LENGTHS[length] if length < len(LENGTHS) else b"$%d" % length)
-            lines.append(argument)
-    lines.append(b"")
-    return b"\r\n".join(lines)
+        match command:
+            case (b"HOARD.GET", name, b"LEASE", lease_ms, b"STALE"):
+                parts.append(LOOKUP % (len(name), name, len(lease_ms), lease_ms))
+            case (b"HOARD.GET", name):
+                parts.append(PEEK % (len(name), name))
+            case _:
+                parts.append(b"*%d\r\n" % len(command))
+                for argument in command:
+                    parts += b"$%d\r\n" % len(argument), argument, b"\r\n"
+    return b"".join(parts)
 
 
 class Parser:
