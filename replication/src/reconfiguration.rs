@@ -396,8 +396,9 @@ async fn execute_step(
         }
         MembershipStep::ReplaceVoters { voters, leaving } => {
             // Removed voters keep their entry until the change is complete; openraft then deletes it.
+            // Only the leader's entry gets the epoch: openraft restarts the replication to a follower whose entry changes.
             let changes = vec![
-                ChangeMembers::SetNodes(nodes_of(&voters)),
+                ChangeMembers::SetNodes(nodes_of(&[group.spec().replica].into())),
                 ChangeMembers::ReplaceAllVoters(voters),
                 ChangeMembers::RemoveNodes(leaving),
             ];
