@@ -391,7 +391,6 @@ impl RaftLogStorage<Types> for Log {
                 inner.taps.retain(|tap| tap.upgrade().inspect(|tap| tap.push(&entry)).is_some());
                 inner.entries.push_back(entry);
             }
-            inner.append_waiters.drain(..).for_each(Waker::wake);
             // The vote excludes its entries from an earlier term, which it gets back as a follower.
             if let Some(leader) = inner.syncing_leader
                 && let Some(last) = inner.last_log_id().filter(|it| it.leader_id.node_id == leader)
@@ -399,10 +398,14 @@ impl RaftLogStorage<Types> for Log {
             {
                 inner.unsynced.truncate(UNSYNCED_COUNT_MAX - 1);
                 inner.unsynced.push_back((last, callback));
+                inner.append_waiters.drain(..).for_each(Waker::wake);
                 return Ok(());
             }
         }
         callback.io_completed(Ok(()));
+        // A task of openraft passes the completion to the core. If it runs now, the core saves a turn of its loop.
+        crate::runtime::yield_to_group().await;
+        self.0.lock().append_waiters.drain(..).for_each(Waker::wake);
         Ok(())
     }
 

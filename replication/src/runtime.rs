@@ -8,6 +8,7 @@ mod mpsc;
 mod sync;
 mod watch;
 
+use std::task::Poll;
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, OptionalSend};
@@ -16,6 +17,20 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::executor::Executor;
 pub(crate) use self::mpsc::{Receiver, Sender, channel};
+
+/// Lets the ready tasks of this group run that were started before the calling one. tokio's `yield_now` would wait for a whole
+/// turn of the event loop.
+pub(crate) async fn yield_to_group() {
+    let mut has_yielded = false;
+    std::future::poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
 
 /// The implementation of [`AsyncRuntime`]. Only openraft's tests create a value.
 #[derive(Debug)]

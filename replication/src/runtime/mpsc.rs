@@ -75,6 +75,7 @@ impl<T> Shared<T> {
         }
     }
 
+    #[inline]
     fn pop(&self, state: &mut State<T>) -> Result<T, TryRecvError> {
         if !state.senders.is_empty() {
             state.senders.drain(..).for_each(Waker::wake);
@@ -163,11 +164,17 @@ impl<T> Clone for WeakSender<T> {
 }
 
 impl<T> Receiver<T> {
+    #[inline]
     fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Option<T>> {
         let is_registered = self.waker.as_ref().is_some_and(|it| it.will_wake(cx.waker()));
         if is_registered && self.shared.is_waiting.load(Ordering::Acquire) {
             return Poll::Pending;
         }
+        self.poll_queue(cx, is_registered)
+    }
+
+    #[inline(never)]
+    fn poll_queue(&mut self, cx: &mut Context<'_>, is_registered: bool) -> Poll<Option<T>> {
         // A long queue must not keep other tasks from running.
         let budget = std::task::ready!(coop::poll_proceed(cx));
         let mut state = self.shared.state.lock();
