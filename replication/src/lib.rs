@@ -4,6 +4,7 @@
 mod append_inbox;
 mod apply_lag;
 mod codec;
+mod commit_delay;
 mod compaction;
 mod controller_state;
 pub mod copy;

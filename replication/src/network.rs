@@ -7,6 +7,7 @@ use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -27,6 +28,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
 
 use crate::codec::{self, Header};
+use crate::commit_delay::CommitDelay;
 use crate::copy::durability::{DiskReport, Durability};
 use crate::copy::tap::Taps;
 use crate::leader_health::{NodeHealth, Symptoms, marks_appends};
@@ -93,6 +95,16 @@ pub(crate) struct RaftClients {
     /// Memory that followers' nodes lack.
     pub(crate) pressure: pressure::FollowerPressure,
     pub(crate) durability: Arc<Durability>,
+    pub(crate) heartbeats: HeartbeatRules,
+}
+
+/// The rules for all heartbeats of a replica, including those that confirm a read.
+#[derive(Clone)]
+pub(crate) struct HeartbeatRules {
+    /// None is sent in this term.
+    pub(crate) paused_term: Arc<AtomicU64>,
+    /// A later response renews no lease, and openraft sends no other heartbeat while it waits.
+    pub(crate) timeout: Duration,
 }
 
 /// Sends messages from the local replica to one other replica.
@@ -105,6 +117,8 @@ pub(crate) struct RaftClient {
     pressure: pressure::FollowerPressure,
     durability: Arc<Durability>,
     node: NodeId,
+    /// Set if this client sends heartbeats, and nothing else.
+    heartbeats: Option<HeartbeatRules>,
 }
 
 impl RaftNetworkFactory<Types> for RaftClients {
@@ -120,7 +134,13 @@ impl RaftNetworkFactory<Types> for RaftClients {
             pressure: self.pressure.clone(),
             durability: Arc::clone(&self.durability),
             node: target_node.node,
+            heartbeats: None,
         }
+    }
+
+    async fn new_heartbeat_client(&mut self, target: ReplicaId, node: &ReplicaNode) -> RaftClient {
+        let client = self.new_client(target, node).await;
+        RaftClient { heartbeats: Some(self.heartbeats.clone()), ..client }
     }
 }
 
@@ -254,6 +274,19 @@ impl RaftClient {
         self.append(request).await
     }
 
+    async fn heartbeat(
+        &self,
+        request: AppendEntriesRequest<Types>,
+        rules: &HeartbeatRules,
+    ) -> Rpc<AppendResult<Types>> {
+        let failure = |cause| Err(RPCError::Network(NetworkError::new(&AnyError::error(cause))));
+        if rules.paused_term.load(Ordering::Relaxed) == request.vote.leader_id.term {
+            return failure("heartbeats are paused");
+        }
+        let result = tokio::time::timeout(rules.timeout, self.append(&request)).await;
+        result.unwrap_or_else(|_| failure("the heartbeat timed out"))
+    }
+
     async fn append(&self, request: &AppendEntriesRequest<Types>) -> Rpc<AppendResult<Types>> {
         let size = codec::append_size(request);
         let class =
@@ -303,6 +336,7 @@ struct Session<'s, S> {
     /// The time at which that request was taken.
     sent_at: Instant,
     commit_timer: Pin<Box<Sleep>>,
+    commit_delay: CommitDelay,
 }
 
 impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Session<'_, S> {
@@ -310,8 +344,9 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Session<'_, S> {
         if self.requests_count >= PROMPT_REQUESTS_COUNT {
             self.wait_for_entries().await;
         }
-        let request = self.input.next().await?;
+        let mut request = self.input.next().await?;
         (self.requests_count, self.sent_at) = (self.requests_count + 1, Instant::now());
+        request.leader_commit = self.commit_delay.commit_for(&request, self.sent_at);
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         self.sent_index = last.map_or(0, |log_id| log_id.index);
         let before = request.prev_log_id.map_or(0, |log_id| log_id.index);
@@ -376,13 +411,19 @@ impl RaftNetworkV2<Types> for RaftClient {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
+        let sender = &*self;
+        if let Some(rules) = &sender.heartbeats {
+            let results = input.then(move |request| sender.heartbeat(request, rules)).boxed();
+            return std::future::ready(Ok(results)).boxed();
+        }
         let session = Session {
-            sender: self,
+            sender,
             input,
             requests_count: 0,
             sent_index: 0,
             sent_at: Instant::now(),
             commit_timer: Box::pin(tokio::time::sleep(COMMIT_DELAY_MIN)),
+            commit_delay: CommitDelay::new(Instant::now()),
         };
         let results = futures_util::stream::unfold(session, Session::next).boxed();
         std::future::ready(Ok(results)).boxed()
@@ -511,6 +552,7 @@ mod tests {
             symptoms: watch::channel(Symptoms::default()).1,
             pressure,
             node,
+            heartbeats: None,
         }
     }
 

@@ -52,7 +52,7 @@ pub(crate) type StoredMembership = openraft::StoredMembership<LeaderId, Membersh
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
 pub(crate) type Snapshot = openraft::Snapshot<LeaderId, Membership, SnapshotHandle>;
 
-/// The node of a replica, and the epoch of the placement that its membership implements.
+/// The node of a replica, and the epoch of a placement. A membership implements the [newest of these](epoch_of).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReplicaNode {
     pub(crate) node: NodeId,
@@ -127,9 +127,6 @@ pub(crate) fn config(timers: crate::RaftTimers) -> Arc<openraft::Config> {
         enable_heartbeat: false,
         enable_tick: false,
         enable_pre_vote: Some(true),
-        // A leader that lost its quorum but still reaches some followers would renew their lease
-        // for ever (openraft #2080).
-        quorum_loss_probe_interval: Some(2 * u64::from(timers.election_ms_max)),
         enable_leader_restore: Some(false),
         removed_leader_step_down: openraft::StepDownPolicy::After(0),
         api_channel_size: Some(1024),

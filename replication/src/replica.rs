@@ -31,7 +31,7 @@ use crate::failpoints::{self, GroupIncarnation, TraceEvent};
 use crate::leader_health::LeaderHealth;
 use crate::lease::{AtomicLease, LeaderLease};
 use crate::log::Log;
-use crate::network::{RaftClients, RaftTransport};
+use crate::network::{HeartbeatRules, RaftClients, RaftTransport};
 use crate::pressure;
 use crate::raft::{self, ApplyResult, Payload, Raft, ReplicaNode, epoch_of};
 use crate::runtime::Executor;
@@ -181,6 +181,8 @@ pub struct RaftReplica {
     pub(crate) ticker: Ticker,
     pressure: pressure::FollowerPressure,
     pub(crate) lease: Arc<AtomicLease>,
+    /// The term in which this leader [pauses its heartbeats](heartbeats) now, or 0.
+    paused_term: Arc<AtomicU64>,
     /// Voters of the membership in force.
     voters_count: AtomicUsize,
     /// No lease without a deadline is granted in this term or an earlier one: the sole voter has requested
@@ -227,7 +229,12 @@ impl RaftReplica {
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
         let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine), initial);
         let durability = Arc::new(Durability::new(applier.clone()));
+        let paused_term = Arc::default();
         let senders = RaftClients {
+            heartbeats: HeartbeatRules {
+                paused_term: Arc::clone(&paused_term),
+                timeout: spec.timers.election_max(),
+            },
             durability: Arc::clone(&durability),
             transport: transport.clone(),
             header: spec.header(ReplicaId::default()),
@@ -256,6 +263,7 @@ impl RaftReplica {
             ticker,
             pressure,
             lease,
+            paused_term,
             voters_count: AtomicUsize::new(0),
             sole_lease_revoked_term: AtomicU64::new(0),
             sole_after: AtomicU64::new(u64::MAX),

@@ -34,6 +34,10 @@ impl RaftTimers {
         Duration::from_millis(self.heartbeat_ms.into())
     }
 
+    pub(crate) fn election_max(&self) -> Duration {
+        Duration::from_millis(self.election_ms_max.into())
+    }
+
     /// Maximum round trip time to a majority with which a leader can renew its lease in time.
     #[must_use]
     pub fn round_trip_max(&self) -> Duration {

@@ -21,6 +21,22 @@ fn an_acknowledged_write_survives_a_leader_crash() {
 }
 
 #[test]
+fn a_leader_without_a_quorum_lets_its_last_follower_vote() {
+    let mut cluster =
+        Cluster::builder(5).replicas(5).partitions(1).replace_after(600 * SECOND).build(70);
+    cluster.set("k", "v").acked();
+    let old = cluster.leader_of("k");
+    let others = Vec::from_iter((1..=5).filter(|&node| node != old));
+    cluster.crash(others[0]);
+    cluster.split(&[old], &others[2..]);
+    // Each read makes the old leader ask for a quorum.
+    cluster.wait_until("the three others have a leader", |cluster| {
+        cluster.execute_on(old, Port::AnyKey, Action::get("k"));
+        cluster.leaders_of("k").iter().any(|&(node, _)| node != old)
+    });
+}
+
+#[test]
 fn a_minority_refuses_writes_and_default_reads() {
     let mut cluster = Cluster::builder(3).replace_after(60 * SECOND).build(8);
     cluster.set("k", "before").acked();

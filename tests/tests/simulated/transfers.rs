@@ -113,3 +113,22 @@ fn a_slow_move_of_a_busy_collection_outruns_its_changes() {
     cluster.wait_stable();
     cluster.wait_converged();
 }
+
+#[test]
+fn a_snapshot_continues_while_its_sender_lacks_a_quorum() {
+    let (mut cluster, _connection) = begin_move(3610, 200_000);
+    cluster.wait_stable();
+    let leader = cluster.leader_of("k");
+    assert_eq!(leader, 1, "only this node has the limit");
+    cluster.join();
+    cluster.wait_until("the second move has begun", |cluster| progress(cluster).is_some());
+    cluster.wait(3 * SECOND);
+    let before = progress(&mut cluster).expect("the move takes ten seconds");
+    // The leader is without a quorum, and nobody can replace it.
+    cluster.pause(2);
+    cluster.wait(SECOND);
+    cluster.resume(2);
+    cluster.wait(2 * SECOND);
+    let after = progress(&mut cluster).expect("the move takes ten seconds");
+    assert!(after.sent_bytes > before.sent_bytes, "{before:?} {after:?}");
+}
