@@ -203,7 +203,7 @@ async fn probes_are_sent_only_while_cached_values_are_used() {
     let level = level(&server).await;
     set(&*level, "k", &plain("v")).await;
     let before = server.calls("role").await;
-    served_validator(&*level, "k").await;
+    let validator = served_validator(&*level, "k").await;
     assert!(server.calls("role").await > before);
     let started_at = Instant::now();
     loop {
@@ -214,6 +214,11 @@ async fn probes_are_sent_only_while_cached_values_are_used() {
         }
         assert!(started_at.elapsed() < suite::TIMEOUT, "probes go on although no copy is used");
     }
+    let before = server.calls("role").await;
+    assert!(!level.may_serve(&validator, Clock::new().now()));
+    eventually("a probe is sent", || async { server.calls("role").await > before }).await;
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(server.calls("role").await, before + 1, "a single use causes one probe");
     served_validator(&*level, "k").await;
 }
 

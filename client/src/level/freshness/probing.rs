@@ -16,7 +16,8 @@ use super::{FreshnessMap, SentProbe};
 use crate::tracking::Reply;
 use crate::{Clock, Cluster, Command, Error, NodeAddr};
 
-/// Probes are sent for at least this time after the last use of a cached value.
+/// Probes are repeated while cached values are used at least this often. A rarer use causes only one for each node: asking
+/// the cluster for the value costs less than keeping it fresh.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Number of probes to each node per staleness bound.
@@ -44,13 +45,23 @@ impl Activity {
 
     /// Waits until a cached value is used.
     async fn wait_for_use(&self) {
-        self.wakes.notified().await;
+        while !self.used.load(Ordering::Relaxed) {
+            self.wakes.notified().await;
+        }
     }
 
-    /// Returns true if no cached value was used since the last call.
-    fn is_idle(&self) -> bool {
-        !self.used.swap(false, Ordering::Relaxed)
+    /// Returns true if a cached value was used since the last call.
+    fn take_use(&self) -> bool {
+        self.used.swap(false, Ordering::Relaxed)
     }
+}
+
+/// The recent use of cached values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Usage {
+    Idle,
+    Once,
+    Steady,
 }
 
 /// Activates the probes when it is dropped.
@@ -144,34 +155,37 @@ impl FreshnessMap {
     where
         P: Future<Output = ()>,
     {
+        let mut in_flight = FuturesUnordered::new();
+        let mut probed_nodes = BTreeSet::new();
+        let (mut usage, mut idle_check_at) = (Usage::Idle, Instant::now());
         loop {
-            self.activity.wait_for_use().await;
-            let mut in_flight = FuturesUnordered::new();
-            let mut probed_nodes = BTreeSet::new();
-            let mut idle_check_at = Instant::now() + IDLE_TIMEOUT;
-            loop {
-                for node in cluster.nodes() {
-                    if probed_nodes.insert(node.clone()) {
-                        let next_at = Instant::now() + self.staleness_max / PROBES_PER_BOUND;
-                        let answered = probe(node.clone());
-                        in_flight.push(async move {
-                            answered.await;
-                            sleep_until(next_at).await;
-                            node
-                        });
+            tokio::select! {
+                biased;
+                () = sleep_until(idle_check_at), if usage != Usage::Idle => {
+                    usage = if self.activity.take_use() { Usage::Steady } else { Usage::Idle };
+                    idle_check_at += IDLE_TIMEOUT;
+                }
+                () = self.activity.wait_for_use(), if usage != Usage::Steady => {
+                    self.activity.take_use();
+                    usage = if usage == Usage::Idle { Usage::Once } else { Usage::Steady };
+                    idle_check_at = Instant::now() + IDLE_TIMEOUT;
+                }
+                Some(node) = in_flight.next() => {
+                    probed_nodes.remove(&node);
+                    if usage == Usage::Once {
+                        continue;
                     }
                 }
-                tokio::select! {
-                    biased;
-                    () = sleep_until(idle_check_at) => {
-                        if self.activity.is_idle() {
-                            break;
-                        }
-                        idle_check_at += IDLE_TIMEOUT;
-                    }
-                    Some(node) = in_flight.next() => {
-                        probed_nodes.remove(&node);
-                    }
+            }
+            for node in cluster.nodes() {
+                if usage != Usage::Idle && probed_nodes.insert(node.clone()) {
+                    let next_at = Instant::now() + self.staleness_max / PROBES_PER_BOUND;
+                    let answered = probe(node.clone());
+                    in_flight.push(async move {
+                        answered.await;
+                        sleep_until(next_at).await;
+                        node
+                    });
                 }
             }
         }
