@@ -27,6 +27,8 @@ fn a_leader_without_a_quorum_lets_its_last_follower_vote() {
     cluster.set("k", "v").acked();
     let old = cluster.leader_of("k");
     let others = Vec::from_iter((1..=5).filter(|&node| node != old));
+    // With fast links, this follower would hold back the marked appends of the leader.
+    cluster.slow_down(others[1], Duration::from_millis(80));
     cluster.crash(others[0]);
     cluster.split(&[old], &others[2..]);
     // Each read makes the old leader ask for a quorum.

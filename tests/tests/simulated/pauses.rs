@@ -62,6 +62,19 @@ fn a_resumed_leader_returns_no_stale_value() {
 }
 
 #[test]
+fn a_leader_that_misses_the_end_of_its_transfer_returns_no_stale_value() {
+    let mut cluster = Cluster::builder(3).partitions(1).build(38);
+    cluster.set("k", "old").acked();
+    let leader = cluster.leader_of("k");
+    let reader = connect(&mut cluster, leader, 0);
+    cluster.leave(leader);
+    assert_eq!(cluster.wait_for_hand_over(10 * SECOND), Some(leader));
+    cluster.hold_tasks_at(leader, Failpoint::BeforeLeaseRenewal);
+    overwrite(&mut cluster, leader, "new");
+    assert_ne!(cluster.send_command(&reader, "GET k"), "old");
+}
+
+#[test]
 fn a_delayed_write_is_executed_at_most_once() {
     for point in [Failpoint::BeforePropose, Failpoint::BeforeReply] {
         let mut cluster = Cluster::builder(3).partitions(1).clients(1).build(33);
