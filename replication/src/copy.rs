@@ -5,7 +5,7 @@
 //! election, and a slow or failed one delays no heartbeat.
 //!
 //! `writer` writes the files of one replica into a [`Folder`]. `durability` has their progress, with which a leader
-//! delays commits or rejects writes. `format` and `reader` are pure.
+//! delays commits or rejects writes. `format`, `reader` and the `states` of the writer are pure.
 
 mod data_file;
 mod disk;
@@ -23,6 +23,7 @@ mod save_policy;
 mod snapshot;
 mod stalls;
 mod start_record;
+mod states;
 mod statistics;
 pub(crate) mod tap;
 pub(crate) mod writer;

@@ -117,6 +117,9 @@ pub trait StateMachine: Send + Sync + 'static {
         0
     }
 
+    /// Blocks until a change without a log entry is complete, if one is in progress on another thread.
+    fn wait_for_unlogged_write(&self) {}
+
     /// The newest entry that any part of the state contains, if the parts can differ.
     fn newest_index(&self) -> u64 {
         0

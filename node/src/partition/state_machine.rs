@@ -225,6 +225,10 @@ impl StateMachine for PartitionStateMachine {
         self.installed_index.load(Ordering::Relaxed)
     }
 
+    fn wait_for_unlogged_write(&self) {
+        drop(self.store.lock());
+    }
+
     fn newest_index(&self) -> u64 {
         self.store.lock().newest_index()
     }

@@ -19,7 +19,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::Folder;
-use super::excerpts::{Excerpts, RestingFile};
+use super::excerpts::Excerpts;
+use super::states::{Bootstrap, Output, Source};
 use crate::codec::Parsed;
 use crate::raft::LogId;
 use crate::replica::{RaftReplica, position};
@@ -118,19 +119,15 @@ pub(crate) struct Durability {
     pub(super) state: Mutex<State>,
     /// Set before the first entry, if the node has one.
     pub(super) folder: OnceLock<Arc<Folder>>,
-    /// Locked before the file that gets entries.
-    pub(super) resting: tokio::sync::Mutex<Option<RestingFile>>,
+    /// Locked during each write to the current file.
+    pub(super) output: tokio::sync::Mutex<Output>,
+    pub(super) bootstrap: Mutex<Bootstrap>,
+    source: Mutex<Source>,
     /// Copies of parts of `state`, for the paths of writes.
     is_on: AtomicBool,
     has_problem: AtomicBool,
     /// Writes without a log entry that no file has.
     pub(super) unlogged_count: AtomicU64,
-    received_index: AtomicU64,
-    is_discarded: AtomicBool,
-    /// True from a bootstrap without a file until the first one.
-    pub(super) has_unsaved_bootstrap: AtomicBool,
-    /// See [`RaftReplica::record_saved_origin`].
-    pub(super) has_saved_origin: AtomicBool,
     /// The voters that a recovered group needs before its first write; 0 once it has had them.
     pub(super) voters_count_min: AtomicUsize,
     /// Wakes the task that appends entries.
@@ -176,14 +173,12 @@ impl Durability {
             own: watch::Sender::default(),
             state: Mutex::default(),
             folder: OnceLock::new(),
-            resting: tokio::sync::Mutex::default(),
+            output: tokio::sync::Mutex::default(),
+            bootstrap: Mutex::default(),
+            source: Mutex::default(),
             is_on: false.into(),
             has_problem: false.into(),
             unlogged_count: 0.into(),
-            received_index: 0.into(),
-            is_discarded: false.into(),
-            has_unsaved_bootstrap: false.into(),
-            has_saved_origin: false.into(),
             voters_count_min: 0.into(),
             appended: Arc::default(),
             requested: Notify::new(),
@@ -218,27 +213,27 @@ impl Durability {
 
     /// Must precede each change of the state by a received snapshot, with the index of that part.
     pub(crate) fn record_received(&self, index: u64) {
-        self.received_index.fetch_max(index, Ordering::SeqCst);
+        self.source.lock().advance(Source::Received(index));
     }
 
-    pub(super) fn received_index(&self) -> u64 {
-        self.received_index.load(Ordering::SeqCst)
+    pub(super) fn source(&self) -> Source {
+        *self.source.lock()
     }
 
     /// Records that the state is about to be moved or freed.
     pub(crate) fn discard(&self) {
-        self.is_discarded.store(true, Ordering::SeqCst);
+        self.source.lock().advance(Source::Discarded);
     }
 
     pub(super) fn is_discarded(&self) -> bool {
-        self.is_discarded.load(Ordering::SeqCst)
+        self.source() == Source::Discarded
     }
 
     /// Must precede the commit of the first entry of a generation.
     pub(crate) fn record_bootstrap(&self) {
-        self.has_unsaved_bootstrap.store(self.is_on(), Ordering::SeqCst);
-        if self.report().synced.is_some() || self.has_saved_origin.load(Ordering::SeqCst) {
-            self.has_unsaved_bootstrap.store(false, Ordering::SeqCst);
+        self.bootstrap.lock().commit();
+        if !self.is_on() || self.report().synced.is_some() {
+            self.bootstrap.lock().save();
         }
     }
 
@@ -374,7 +369,7 @@ impl RaftReplica {
 
     /// Returns true if this replica has begun its generation, and no voter has a file of it.
     pub(crate) fn is_unsaved(&self) -> bool {
-        self.durability.has_unsaved_bootstrap.load(Ordering::SeqCst)
+        *self.durability.bootstrap.lock() == Bootstrap::Unsaved
             && self.durability.is_on()
             && self.voters_count() <= 1
     }

@@ -16,13 +16,6 @@ use super::format::Record;
 use super::open_file::OpenFile;
 use crate::replica::{RaftReplica, position};
 
-/// The current file while it gets no entries.
-pub(super) struct RestingFile {
-    pub(super) file: OpenFile,
-    /// It never gets entries again then.
-    pub(super) has_excerpts: bool,
-}
-
 /// The excerpts that the current file lacks.
 #[derive(Default)]
 pub(super) struct Excerpts {
@@ -73,19 +66,17 @@ impl RaftReplica {
         if !self.takes_excerpts() {
             return false;
         }
-        let mut resting = self.durability.resting.lock().await;
-        let listed = resting.as_ref().map(|it| it.file.listed()).filter(|it| !it.is_gone());
+        let mut output = self.durability.output.lock().await;
+        let listed = output.idle_file().map(OpenFile::listed).filter(|it| !it.is_gone());
         let end = listed.and_then(|it| it.summary.lock().position);
         let end = end.filter(|&end| self.is_ahead_of_all_others(end));
         match end.and_then(|end| self.durability.state.lock().excerpts.take_after(end)) {
             None => false,
             Some(records) if records.is_empty() => true,
             Some(records) => {
-                // After a failure or a cancellation, the file has a gap, and is not continued.
-                let Some(RestingFile { mut file, .. }) = resting.take() else { return false };
-                let is_saved = file.write_and_sync(records).await.is_ok();
-                *resting = is_saved.then_some(RestingFile { file, has_excerpts: true });
-                is_saved
+                let mut file = output.begin_excerpts();
+                let result = file.write_and_sync(records).await;
+                result.map(|()| output.finish_excerpts(file)).is_ok()
             }
         }
     }

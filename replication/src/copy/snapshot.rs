@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::format::{BatchEncoder, FileHeader, Record};
+use super::states::Source;
 use super::tap::Tap;
 use crate::RaftReplica;
 use crate::raft::LogEntry;
@@ -87,12 +88,13 @@ impl LocalSnapshot {
 
     /// Checks that only the entries in the tap have changed the state since the start.
     fn check_state(&self) -> Result<(), Interrupted> {
-        let (durability, state) = (&self.group.durability, self.group.state_machine());
-        if durability.is_discarded() || self.group.failure().is_some() {
-            return Err(Interrupted::Closed);
+        let installed = Source::Received(self.group.state_machine().installed_index());
+        match self.group.durability.source().max(installed) {
+            _ if self.group.failure().is_some() => Err(Interrupted::Closed),
+            Source::Discarded => Err(Interrupted::Closed),
+            Source::Received(index) if index > self.start_index => Err(Interrupted::Replaced),
+            Source::Log | Source::Received(_) => Ok(()),
         }
-        let received_index = durability.received_index().max(state.installed_index());
-        if received_index > self.start_index { Err(Interrupted::Replaced) } else { Ok(()) }
     }
 
     /// The records of the next batch; `None` after the last one.

@@ -16,6 +16,7 @@ use scatterhoard_ring::{Epoch, NodeId};
 
 use super::Folder;
 use super::node_file::NodeFile;
+use super::states::Bootstrap;
 use crate::replica::{RaftReplica, position};
 
 /// The process and the time ceiling follow it.
@@ -92,7 +93,7 @@ impl RaftReplica {
     /// Records that a new start would reach the initial state of this generation from the same files. So it may be read before
     /// the generation has a file. Must precede the bootstrap.
     pub fn record_saved_origin(&self) {
-        self.durability.has_saved_origin.store(true, Ordering::SeqCst);
+        *self.durability.bootstrap.lock() = Bootstrap::Repeatable;
     }
 
     /// Lets this sole voter commit its next entries although its disk fails, if they may be lost. Any other entry still

@@ -4,6 +4,7 @@
 //! snapshot of the local state. The old file gets entries meanwhile if it can, and stays until the new one has them all.
 //!
 //! In the mode `snapshot`, a complete file *rests*: it gets entries or [excerpts](super::excerpts) only when somebody waits for them.
+//! [`super::states`] has all states and transitions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,10 +16,10 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{error, info, warn};
 
 use super::durability::{CHECK_INTERVAL, DiskReport};
-use super::excerpts::RestingFile;
 use super::format::Record;
 use super::open_file::OpenFile;
 use super::snapshot::LocalSnapshot;
+use super::states::{Output, Tail};
 use super::tap::Tap;
 use super::{Base, BasePart, DataFile, FileError, FileHeader, Folder, Interrupted};
 use crate::raft::{LeaderId, LogId, SnapshotMeta};
@@ -59,12 +60,6 @@ enum Failure {
     Interrupted(#[from] Interrupted),
 }
 
-/// A file with the entries that it lacks.
-struct Tail {
-    file: OpenFile,
-    tap: Arc<Tap>,
-}
-
 /// The newest file, with its size and that of the state when it was completed.
 struct Current {
     file: Arc<DataFile>,
@@ -78,7 +73,6 @@ struct Writer<'a> {
     folder: &'a Arc<Folder>,
     maps: &'a ClusterMapWatch,
     header: FileHeader,
-    tail: tokio::sync::Mutex<Option<Tail>>,
     current: Mutex<Option<Current>>,
 }
 
@@ -119,15 +113,14 @@ pub(crate) fn start(
                 }
             };
             let header = FileHeader::new(group.spec(), slots, &map);
-            let (tail, current) = Default::default();
-            let writer =
-                Writer { group: &group, folder: &folder, maps: &maps, header, tail, current };
+            let current = Mutex::default();
+            let writer = Writer { group: &group, folder: &folder, maps: &maps, header, current };
             let is_closed = tokio::select! {
                 biased;
                 () = writer.monitor() => false,
                 () = Box::pin(writer.run(first.take())) => true,
             };
-            *durability.resting.lock().await = None;
+            durability.output.lock().await.close();
             if is_closed {
                 return;
             }
@@ -155,6 +148,14 @@ impl Writer<'_> {
 
     fn update_report(&self, update: impl FnOnce(&mut DiskReport)) {
         self.group.durability.own.send_modify(update);
+    }
+
+    /// Reports a transition. A failure counts until a new file is complete.
+    fn report_state(&self, output: &Output) {
+        self.update_report(|it| {
+            it.is_appending = output.is_appending();
+            it.has_failed |= matches!(output, Output::Failed);
+        });
     }
 
     /// Follows the map, and checks the disks of the group. Returns at the end of this period.
@@ -273,22 +274,27 @@ impl Writer<'_> {
     /// Makes a complete file the current one.
     async fn switch_to(&self, mut new: Tail) -> Result<(), Failure> {
         // From here on, the new file could lack the entry of a further excerpt in the old one.
-        let mut resting = self.group.durability.resting.lock().await;
-        *resting = None;
+        let mut output = self.group.durability.output.lock().await;
+        output.supersede();
+        // Excerpts wait for the new file, but entries do not.
+        let kept = Some(output).filter(|it| !it.is_appending());
         self.write_queued(&mut new, true).await?;
         new.file.commit().await?;
-        let mut tail = self.tail.lock().await;
+        let mut output = match kept {
+            Some(output) => output,
+            None => self.group.durability.output.lock().await,
+        };
         let file = Arc::clone(new.file.listed());
         // The old file may have got entries meanwhile, and the leader may have counted them.
         self.write_queued(&mut new, true).await.inspect_err(|_| file.set_obsolete())?;
         self.folder.replace_files(self.header.replica, file.number);
         // The tap has prevented unlogged writes since the first piece.
         self.group.durability.unlogged_count.store(0, Ordering::Relaxed);
-        (*tail, *resting) = match self.needs_entries(&file) {
-            true => (Some(new), None),
-            false => (None, Some(RestingFile { file: new.file, has_excerpts: false })),
-        };
-        self.update_report(|it| (it.is_appending, it.has_failed) = (tail.is_some(), false));
+        output.switch(new);
+        if !self.needs_entries(&file) {
+            output.rest();
+        }
+        self.update_report(|it| (it.is_appending, it.has_failed) = (output.is_appending(), false));
         self.publish(&file);
         let (first_bytes, state_bytes) = (file.bytes(), self.group.state_machine().bytes());
         *self.current.lock() = Some(Current { file, first_bytes, state_bytes });
@@ -299,7 +305,7 @@ impl Writer<'_> {
     fn publish(&self, file: &DataFile) {
         let synced = file.summary.lock().position;
         self.update_report(|it| it.synced = synced);
-        self.group.durability.has_unsaved_bootstrap.store(false, Ordering::SeqCst);
+        self.group.durability.bootstrap.lock().save();
         self.group.durability.state.lock().excerpts.record_synced(synced);
         self.group.log().record_synced(synced);
     }
@@ -311,9 +317,9 @@ impl Writer<'_> {
         if report.is_appending || durability.state.lock().wanted <= report.synced {
             return;
         }
-        let mut resting = durability.resting.lock().await;
-        let listed = resting.as_ref().filter(|it| !it.has_excerpts).map(|it| it.file.listed());
-        let end = listed.and_then(|it| it.summary.lock().position).filter(|it| it.index > 0);
+        let mut output = durability.output.lock().await;
+        let Output::Resting(file) = &*output else { return };
+        let end = file.listed().summary.lock().position.filter(|it| it.index > 0);
         let is_all_logged = || durability.unlogged_count.load(Ordering::Relaxed) == 0;
         // A new tap wakes the caller. One that is dropped at once would do so for ever, and starve the snapshot that is needed.
         let tap = end.filter(|_| is_all_logged()).and_then(|end| {
@@ -321,13 +327,11 @@ impl Writer<'_> {
             let changed = Arc::clone(&durability.appended);
             self.group.log().tap(&self.group.transport.taps, Some(after), changed)
         });
-        // The tap prevents further unlogged writes, and the lock of the state waits for one in progress.
-        let _locks_the_state = self.group.state_machine().bytes();
-        if let Some(tap) = tap.filter(|_| is_all_logged())
-            && let Some(RestingFile { file, .. }) = resting.take()
-        {
-            *self.tail.lock().await = Some(Tail { file, tap });
-            self.update_report(|it| it.is_appending = true);
+        // The tap prevents further ones.
+        self.group.state_machine().wait_for_unlogged_write();
+        if let Some(tap) = tap.filter(|_| is_all_logged()) {
+            output.resume(tap);
+            self.report_state(&output);
             durability.appended.notify_one();
         }
     }
@@ -385,8 +389,8 @@ impl Writer<'_> {
 
     /// Writes the queued entries, and syncs if the interval has passed. Returns false if a sync is still needed.
     async fn flush(&self, sync_interval: Duration, synced_at: Instant) -> bool {
-        let mut guard = self.tail.lock().await;
-        let Some(tail) = &mut *guard else { return true };
+        let mut output = self.group.durability.output.lock().await;
+        let Some(tail) = output.tail() else { return true };
         let result = self.write_queued(tail, synced_at.elapsed() >= sync_interval).await;
         self.publish(tail.file.listed());
         if result.is_ok() && (self.needs_entries(tail.file.listed()) || !tail.file.is_synced()) {
@@ -396,16 +400,12 @@ impl Writer<'_> {
             let path = self.folder.path(&tail.file.listed().name);
             warn!(path = %path.display(), "the disk is too slow for the writes; starting a new file. Use a faster disk, or the mode snapshot");
         }
-        // A new file that is about to replace this one has the lock.
-        if let Some(Tail { file, .. }) = guard.take().filter(|_| result.is_ok())
-            && let Ok(mut resting) = self.group.durability.resting.try_lock()
-        {
-            *resting = Some(RestingFile { file, has_excerpts: false });
+        match result {
+            Ok(()) => output.rest(),
+            Err(Failure::Disk(_)) => output.fail(),
+            Err(Failure::Interrupted(_)) => output.close(),
         }
-        let has_failed = matches!(result, Err(Failure::Disk(_)));
-        self.update_report(|it| {
-            (it.is_appending, it.has_failed) = (false, it.has_failed || has_failed)
-        });
+        self.report_state(&output);
         self.group.durability.requested.notify_one();
         true
     }
@@ -477,9 +477,7 @@ impl Writer<'_> {
 
     async fn forget_deleted_file(&self) {
         let Some(deleted) = self.current.lock().take_if(|it| it.file.is_gone()) else { return };
-        let mut resting = self.group.durability.resting.lock().await;
-        *self.tail.lock().await = None;
-        *resting = None;
+        self.group.durability.output.lock().await.close();
         self.update_report(|it| (it.synced, it.is_appending) = (None, false));
         let problem = "deleted while this node runs; keep other programs out of its folder";
         self.folder.record_error(&FileError::new(&*self.folder.disk, &deleted.file.name, problem));
