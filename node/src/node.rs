@@ -231,6 +231,7 @@ impl Node {
                 config,
                 net,
                 wall: Arc::new(SyncedClock::new(wall)),
+                standstills: Arc::default(),
                 rng: chance,
                 cluster_map: maps,
                 peers,

@@ -4,6 +4,7 @@ pub(crate) mod admission;
 pub(crate) mod context;
 pub(crate) mod copies;
 pub(crate) mod defrag;
+mod delays;
 pub(crate) mod draft;
 pub(crate) mod eviction;
 pub(crate) mod hit_ratio;
@@ -41,13 +42,15 @@ use tokio::time::Instant;
 
 use crate::clock::PartitionClock;
 use crate::partition::admission::AdmittedSteps;
+use crate::partition::delays::Delays;
 use crate::partition::eviction::demand::Demands;
-use crate::partition::job::{BackgroundJob, Job};
+use crate::partition::job::{BackgroundJob, Job, Writes};
 use crate::partition::listener::{ReplicaListener, TrackingId};
 use crate::partition::long_work::LongWrites;
 use crate::partition::memory::ReplicaMemory;
 use crate::partition::state_machine::PartitionStateMachine;
 use crate::peer::forward::{Fence, LeaderTerm};
+use crate::shared::Shared;
 
 /// Maximum number of queued write batches of one partition. A session has at most one in progress per
 /// partition, so this limits sessions, not commands. Further sessions wait until there is room.
@@ -56,8 +59,8 @@ const QUEUE_COUNT_MAX: usize = 16_384;
 /// One byte of small writes takes about as long as filling this many bytes of memory.
 const WORK_PER_BYTE: usize = 64;
 
-/// Interval between checks whether a late write still waits for a long command.
-const LONG_WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// Interval between checks whether a late write still gets more time.
+const LATE_WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The content of a write batch.
 pub(crate) enum Payload {
@@ -105,6 +108,7 @@ pub(crate) struct WriteBatch {
     pub(crate) is_job: bool,
     /// True for [`Payload::Seal`].
     pub(crate) is_seal: bool,
+    writes: Writes,
     /// Length of the steps.
     pub(crate) steps_bytes: usize,
     /// Additional size for the entry limit, in bytes: see [`weight`].
@@ -128,6 +132,9 @@ pub(crate) enum WriteError {
     /// Cancelled at its deadline, while it waited for a long script.
     #[error("busy")]
     Busy,
+    /// Cancelled at its deadline, because the disks fail or hang.
+    #[error("disks have failed")]
+    DisksFailed,
     /// Unknown outcome: the writes may be applied already, later or never.
     #[error("outcome unknown")]
     InDoubt,
@@ -150,6 +157,7 @@ impl WriteBatch {
             payload,
             is_job: false,
             is_seal: false,
+            writes: Writes::Admitted,
             steps_bytes,
             weight: 0,
             steps_count: 1,
@@ -167,7 +175,9 @@ impl WriteBatch {
 /// Submitted writes. Dropping this cancels them if they are still queued.
 pub(crate) struct PendingWrite {
     payload: PendingPayload,
-    background: Arc<BackgroundJob>,
+    delays: Arc<Delays>,
+    /// False for seals and entries with only the time, whose senders repeat them.
+    is_for_client: bool,
     /// A write batch that did not fit into the queue.
     overflow: Option<(mpsc::Sender<WriteBatch>, WriteBatch)>,
     result_receiver: oneshot::Receiver<Result<Vec<Reply<'static>>, WriteError>>,
@@ -197,48 +207,46 @@ impl PendingWrite {
     ) -> Result<Vec<Reply<'static>>, WriteError> {
         match tokio::time::timeout_at(deadline, self.outcome()).await {
             Ok(outcome) => outcome,
-            Err(_late) => self.stop_waiting().await,
+            Err(_late) => self.stop_waiting(deadline).await,
         }
     }
 
     /// Stops waiting. Writes that are still queued are cancelled at once. Otherwise their outcome is unknown, unless
-    /// it has just arrived. Only an entry with a long script gets more time, and all writes during a long command.
+    /// it has just arrived. Only an entry with a long script gets more time, and all writes during [`delays`].
     pub(crate) fn stop_waiting(
         mut self,
+        deadline: Instant,
     ) -> BoxFuture<'static, Result<Vec<Reply<'static>>, WriteError>> {
-        if self.gets_more_time() {
-            return Box::pin(async move {
-                while self.gets_more_time() {
-                    let outcome = tokio::time::timeout(LONG_WRITE_CHECK_INTERVAL, self.outcome());
-                    if let Ok(outcome) = outcome.await {
-                        return outcome;
-                    }
-                }
-                self.stop_waiting().await
-            });
-        }
-        let state = (self.cancel(), self.background.deadline());
+        let mut result = self.give_up(deadline);
         Box::pin(async move {
-            match state {
-                (true, None) => Err(WriteError::Cancelled),
-                (true, Some(_)) => Err(WriteError::Busy),
-                (false, None) => {
-                    self.result_receiver.try_recv().unwrap_or(Err(WriteError::InDoubt))
+            loop {
+                if let Some(result) = result {
+                    return result;
                 }
-                (false, Some(deadline)) => {
-                    match tokio::time::timeout_at(deadline, self.outcome()).await {
-                        Ok(outcome) => outcome,
-                        Err(_) if self.gets_more_time() => self.stop_waiting().await,
-                        Err(_) => Err(WriteError::InDoubt),
-                    }
-                }
+                let outcome = tokio::time::timeout(LATE_WRITE_CHECK_INTERVAL, self.outcome()).await;
+                result = outcome.ok().or_else(|| self.give_up(deadline));
             }
         })
     }
 
-    fn gets_more_time(&self) -> bool {
-        matches!(*self.payload.lock(), Some(Payload::DeferredJob(_)))
-            || self.background.long_writes.delay_others()
+    /// The result after the deadline. `None`: the writes get more time.
+    fn give_up(&mut self, deadline: Instant) -> Option<Result<Vec<Reply<'static>>, WriteError>> {
+        let is_deferred = matches!(*self.payload.lock(), Some(Payload::DeferredJob(_)));
+        if is_deferred
+            || self.delays.background.long_writes.delay_others()
+            || self.is_for_client && self.delays.extend(deadline)
+        {
+            None
+        } else if !self.cancel() {
+            (!self.delays.awaits_script())
+                .then(|| self.result_receiver.try_recv().unwrap_or(Err(WriteError::InDoubt)))
+        } else if self.delays.script_time().is_some() {
+            Some(Err(WriteError::Busy))
+        } else if self.delays.have_disks_failed() {
+            Some(Err(WriteError::DisksFailed))
+        } else {
+            Some(Err(WriteError::Cancelled))
+        }
     }
 
     /// Returns true if the writes were still queued. Then they have no effect.
@@ -263,6 +271,7 @@ pub(crate) struct Partition {
     pub(crate) listener: Arc<dyn ReplicaListener>,
     pub(crate) memory: Arc<ReplicaMemory>,
     pub(crate) background: Arc<BackgroundJob>,
+    delays: Arc<Delays>,
     /// Wakes the proposer of a leader that should evict keys although there are no writes.
     pub(crate) over_limit: Notify,
     pub(crate) demands: Demands,
@@ -280,6 +289,7 @@ pub(crate) struct Partition {
 impl Partition {
     /// Creates a partition and the receiver of its queue, for [`crate::partition::proposer::serve`].
     pub(crate) fn new(
+        shared: &Shared,
         slots: SlotRange,
         group: Arc<RaftReplica>,
         state_machine: Arc<PartitionStateMachine>,
@@ -287,6 +297,13 @@ impl Partition {
     ) -> (Arc<Self>, mpsc::Receiver<WriteBatch>) {
         let (queue, receiver) = mpsc::channel(QUEUE_COUNT_MAX);
         let over_limit = Notify::new();
+        let background = Arc::new(BackgroundJob::new(Arc::clone(&state_machine.long_writes)));
+        let delays = Arc::new(Delays {
+            background: Arc::clone(&background),
+            group: Arc::clone(&group),
+            standstills: Arc::clone(&shared.standstills),
+            write_timeout: shared.config.write_timeout,
+        });
         let partition = Self {
             id: state_machine.partition,
             slots,
@@ -295,7 +312,8 @@ impl Partition {
             clock: Arc::clone(&state_machine.clock),
             listener: Arc::clone(&state_machine.listener),
             memory: Arc::clone(&state_machine.memory),
-            background: Arc::new(BackgroundJob::new(Arc::clone(&state_machine.long_writes))),
+            background,
+            delays,
             over_limit,
             demands: Demands::default(),
             replicas_min: replicas_min.into(),
@@ -372,11 +390,19 @@ impl Partition {
         let (result_sender, result_receiver) = oneshot::channel();
         let is_job = matches!(payload, Payload::Job(_));
         let is_seal = matches!(payload, Payload::Seal(_));
+        let writes = match &payload {
+            Payload::Job(job) | Payload::DeferredJob(job) => job.writes(),
+            Payload::Steps(_) if steps_count > 0 => Writes::Admitted,
+            // Frequent entries with only the time would keep slow disks behind for ever.
+            Payload::Steps(_) => Writes::Possible,
+            Payload::Seal(_) => Writes::None,
+        };
         let payload = Arc::new(Mutex::new(Some(payload)));
         let batch = WriteBatch {
             payload: Arc::clone(&payload),
             is_job,
             is_seal,
+            writes,
             steps_bytes,
             weight,
             steps_count,
@@ -393,7 +419,8 @@ impl Partition {
         };
         PendingWrite {
             payload,
-            background: Arc::clone(&self.background),
+            delays: Arc::clone(&self.delays),
+            is_for_client: is_job || steps_count > 0,
             overflow,
             result_receiver,
         }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_cluster::{Network, Peers, Tasks};
-use scatterhoard_replication::ClusterMapWatch;
+use scatterhoard_replication::{ClusterMapWatch, Standstills};
 use scatterhoard_ring::{Build, ClusterVersion, Endpoints, Feature, NodeId};
 use scatterhoard_store::UnixMillis;
 use tokio::runtime::Handle;
@@ -31,6 +31,9 @@ use crate::users::{Denied, Users};
 /// Program version, as reported to peers and clients.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
+/// Additional time for a command while the disk is slow. A new database takes dozens of syncs.
+const SLOW_SYNCS_TIME_MAX: Duration = Duration::from_mins(2);
+
 /// State that all modules share.
 pub(crate) struct Shared {
     pub(crate) config: Config,
@@ -45,6 +48,7 @@ pub(crate) struct Shared {
     pub(crate) started_at: UnixMillis,
     pub(crate) net: Arc<dyn Network>,
     pub(crate) wall: Arc<SyncedClock>,
+    pub(crate) standstills: Arc<Standstills>,
     pub(crate) rng: Arc<Rng>,
     pub(crate) cluster_map: ClusterMapWatch,
     pub(crate) peers: Peers,
@@ -94,6 +98,18 @@ impl Shared {
     pub(crate) fn is_admitted(&self) -> bool {
         let is_starting = self.storage.as_ref().is_some_and(|it| !it.joined.is_cancelled());
         !is_starting && self.cluster_map.newest().is_some()
+    }
+
+    /// Extends the deadline of a command by the time for which this process has stood still meanwhile.
+    pub(crate) fn postpone(&self, deadline: Instant) -> Instant {
+        self.standstills.postpone(deadline, self.config.write_timeout, Instant::now())
+    }
+
+    /// As [`Self::postpone`], for a wait that includes syncs: for a new database or leader, a moving key, or the controller. The
+    /// disk of this node stands for those of the others.
+    pub(crate) fn postpone_for_syncs(&self, deadline: Instant) -> Instant {
+        let is_slow = self.storage.as_ref().is_some_and(|it| it.folder.is_slow());
+        self.postpone(deadline) + if is_slow { SLOW_SYNCS_TIME_MAX } else { Duration::ZERO }
     }
 
     /// Adds an entry to `ACL LOG`.

@@ -89,16 +89,17 @@ async fn handle_append(group: &RaftReplica, Append { request, reply, .. }: Appen
         return reply.send(out.freeze());
     }
     let durability = Arc::clone(&group.durability);
+    let is_congested = group.transport.taps.is_congested();
     let syncs_each = durability.persistence().enforced == PersistenceMode::Always;
     if !(syncs_each && is_uncommitted && result.is_ok() && durability.report().is_appending) {
-        durability.report().encode(&mut out);
+        durability.report_to_leader(is_congested).encode(&mut out);
         return reply.send(out.freeze());
     }
     // Heartbeats pass meanwhile, and report a later sync.
     let timeout = group.spec().timers.heartbeat();
     group.executor.spawn(tasks.track(async move {
         let _late = tokio::time::timeout(timeout, durability.wait_synced(last)).await;
-        durability.report().encode(&mut out);
+        durability.report_to_leader(is_congested).encode(&mut out);
         reply.send(out.freeze());
     }));
 }

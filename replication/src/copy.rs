@@ -5,8 +5,9 @@
 //! election, and a slow or failed one delays no heartbeat.
 //!
 //! `writer` writes the files of one replica into a [`Folder`]. `durability` has their progress, with which a leader
-//! delays commits or rejects writes. `format`, `reader` and the `states` of the writer are pure.
+//! delays commits, and `back_pressure` delays or rejects writes. `format`, `reader` and the `states` of the writer are pure.
 
+mod back_pressure;
 mod data_file;
 mod disk;
 pub(crate) mod durability;
@@ -28,6 +29,7 @@ mod statistics;
 pub(crate) mod tap;
 pub(crate) mod writer;
 
+pub use back_pressure::DiskPace;
 pub use data_file::DataFile;
 pub use disk::{Disk, DiskFile, DiskSpace, SystemDisk};
 pub use durability::{DiskProblem, FileProgress};

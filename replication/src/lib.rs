@@ -28,6 +28,7 @@ mod replica;
 mod runtime;
 mod snapshot;
 mod snapshot_receiver;
+mod standstills;
 mod state_machine;
 mod timers;
 mod transfer_progress;
@@ -46,6 +47,7 @@ pub use replica::{
     CommittedMembers, Leader, LeaderState, ProposeError, RaftReplica, ReadError, ReplicaLag,
     ReplicaSpec, ReplicaStart,
 };
+pub use standstills::Standstills;
 pub use state_machine::{Corrupt, MissingPart, SnapshotInstaller, StateMachine};
 pub use timers::RaftTimers;
 pub use transfer_progress::TransferProgress;

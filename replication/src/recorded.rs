@@ -20,6 +20,7 @@ fn messages_are_those_of_0_1_1() {
         has_failed: flag == 2,
         is_low_on_space: flag == 3,
         defers_cross_slot_entries: flag == 4,
+        ..DiskReport::default()
     });
     let encode = |report: &DiskReport| {
         let mut out = BytesMut::new();

@@ -117,6 +117,11 @@ pub trait StateMachine: Send + Sync + 'static {
         0
     }
 
+    /// The age of the oldest entry that was applied since the last call, if entries have times. Must not block.
+    fn take_applied_age(&self) -> Option<std::time::Duration> {
+        None
+    }
+
     /// Blocks until a change without a log entry is complete, if one is in progress on another thread.
     fn wait_for_unlogged_write(&self) {}
 

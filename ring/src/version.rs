@@ -81,6 +81,8 @@ pub enum Feature {
     TimeReset,
     /// The steps of moves in a data file that lacks the entries around them.
     Excerpts,
+    /// Followers report that their disks are busy or congested.
+    DiskLoad,
     /// Forwarded commands with keys in several slots of one partition or without keys, and the marker `HOARD.DEFER`.
     ///
     /// Without it, a node forwards a command of the sharded database with the keys of only one slot, adds no `DBSIZE`,
@@ -112,6 +114,7 @@ impl Feature {
             | Self::Persistence
             | Self::OneServer
             | Self::KeyMoves => ClusterVersion(2),
+            Self::DiskLoad => ClusterVersion(4),
             Self::Retiring
             | Self::TimeReset
             | Self::WholeRuns
@@ -140,6 +143,7 @@ impl Feature {
             Self::OneServer => "a command for the clients or keys of all nodes",
             Self::KeyMoves => "MOVE",
             Self::LaterWrites => "INCREX, XDELEX, XACKDEL, DELREF, ACKED or BF.INSERT",
+            Self::DiskLoad => "the load of a follower's disk",
             Self::Excerpts => "a moved key in a snapshot",
             Self::Retiring => "a recovery with live replicas",
             Self::WholeRuns => "a forwarded command for a whole partition",

@@ -72,8 +72,16 @@ async fn commit_change(
     change: &MapChange,
 ) -> Result<ChangeResult, ProposeError> {
     let outcome = group.propose(Bytes::from(change.encode())).await?;
-    let result = tokio::time::timeout(TIMEOUT, outcome).await;
-    let result = result.unwrap_or(Err(ProposeError::InDoubt))?;
+    let mut outcome = std::pin::pin!(outcome);
+    let is_for_client =
+        matches!(change, MapChange::SetUsers { .. } | MapChange::SetLibraries { .. });
+    let result = loop {
+        match tokio::time::timeout(TIMEOUT, &mut outcome).await {
+            Ok(result) => break result?,
+            Err(_) if is_for_client && group.has_waited_for_disks(TIMEOUT) => {}
+            Err(_) => return Err(ProposeError::InDoubt),
+        }
+    };
     result.downcast::<ChangeResult>().ok_or(ProposeError::InDoubt)
 }
 

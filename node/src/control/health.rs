@@ -17,7 +17,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use scatterhoard_cluster::Ticker;
 use scatterhoard_replication::failpoints::{self, TraceEvent};
-use scatterhoard_replication::{RaftTimers, SlowNodeDetector};
+use scatterhoard_replication::{RaftTimers, SlowNodeDetector, Standstills};
 use scatterhoard_ring::{ClusterMap, Member, NodeId};
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
@@ -36,9 +36,6 @@ const TIMER: Duration = Duration::from_millis(20);
 /// additional wake-ups.
 const SUSPECT_FOR: Duration = Duration::from_secs(1);
 const SUSPECT_DELAY: Duration = Duration::from_millis(10);
-
-/// After a longer delay of the event loop, the other members may have elected new leaders.
-const STALL_MIN: Duration = Duration::from_millis(250);
 
 /// Time after a stall in which a node learns about them, unless it is cut off.
 const RESUME_TIME: Duration = Duration::from_millis(750);
@@ -71,7 +68,7 @@ pub(crate) const RELIEVE_AFTER: Duration = Duration::from_mins(1);
 const RELEASE_MARGIN_MS: u64 = 2000;
 
 /// Health measurements of this node.
-pub(crate) struct HealthMonitor(Mutex<HealthState>);
+pub(crate) struct HealthMonitor(Mutex<HealthState>, Arc<Standstills>);
 
 struct HealthState {
     detector: SlowNodeDetector,
@@ -81,10 +78,6 @@ struct HealthState {
     delays: VecDeque<(Instant, Duration)>,
     /// Time of the last event loop delay beyond the limit.
     late: Option<Instant>,
-    /// The time at which the event loop is measured next.
-    due: Option<Instant>,
-    /// The end of the last stall.
-    resumed_at: Option<Instant>,
     round_trip: Duration,
     /// Start of the current period in which this node is degraded.
     degraded_since: Option<Instant>,
@@ -100,19 +93,18 @@ pub(crate) struct LoopDelay {
 }
 
 impl HealthMonitor {
-    pub(crate) fn new(now: Instant) -> Self {
-        Self(Mutex::new(HealthState {
+    pub(crate) fn new(now: Instant, standstills: Arc<Standstills>) -> Self {
+        let state = HealthState {
             detector: SlowNodeDetector::new(now),
             slow_since: None,
             released_until: None,
             delays: VecDeque::new(),
             late: None,
-            due: None,
-            resumed_at: None,
             round_trip: Duration::ZERO,
             degraded_since: None,
             healthy_at: BTreeMap::new(),
-        }))
+        };
+        Self(Mutex::new(state), standstills)
     }
 
     /// Returns true if this node is slow, or will be soon if its delays persist.
@@ -131,18 +123,7 @@ impl HealthMonitor {
     }
 
     fn has_stalled_within(&self, time: Duration, now: Instant) -> bool {
-        let state = self.0.lock();
-        // Sessions may run before the measurement does.
-        state.due.is_some_and(|due| now >= due + STALL_MIN)
-            || state.resumed_at.is_some_and(|at| now < at + time)
-    }
-
-    /// Sets the time of the next measurement, and notes whether the last one has found a stall.
-    fn expect_measurement(&self, now: Instant, due: Instant) {
-        let mut state = self.0.lock();
-        if state.due.replace(due).is_some_and(|last| now >= last + STALL_MIN) {
-            state.resumed_at = Some(now);
-        }
+        self.1.resumed_at(now).is_some_and(|at| now < at + time)
     }
 
     /// Returns true if this node is too slow to lead.
@@ -248,7 +229,7 @@ pub(crate) async fn watch_event_loop(core: Arc<ControlContext>) {
             true => now + TIMER,
             false => core.shared.peers.ticker().next(Ticker::BASE_INTERVAL, now),
         };
-        core.health.expect_measurement(now, due);
+        core.shared.standstills.tick(now, due);
         tokio::select! {
             biased;
             () = core.shared.shutdown.cancelled() => return,

@@ -134,7 +134,7 @@ impl Partition {
     /// Checks that the queue does not wait for a long script. As in Redis, clients do wait for a long command.
     #[inline]
     pub(crate) fn check_queue(&self) -> Result<(), Rejection> {
-        let elapsed = self.background.elapsed().filter(|_| !self.long_writes().delay_others());
+        let elapsed = self.delays.script_time().filter(|_| !self.long_writes().delay_others());
         let is_busy = elapsed.is_some_and(|elapsed| {
             let threshold_ms = self.memory.settings().busy_threshold_ms();
             threshold_ms > 0 && elapsed.as_millis() >= threshold_ms.into()

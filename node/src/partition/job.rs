@@ -27,6 +27,9 @@ pub(crate) trait Job: Send {
     /// The encoded replies to the requests that were evaluated, for a receipt. `None` for a read that is left out.
     fn recorded_replies(&self) -> Vec<Option<Cow<'_, [u8]>>>;
 
+    /// Its dependence on the disks.
+    fn writes(&self) -> Writes;
+
     /// Returns true if it publishes messages when it completes.
     fn has_messages(&self) -> bool;
 
@@ -36,6 +39,17 @@ pub(crate) trait Job: Send {
 
     /// The effects are committed: publishes the messages, and passes the results to the session.
     fn complete(self: Box<Self>);
+}
+
+/// The writes in a job or another write batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Writes {
+    /// It has none, and waits for no disk.
+    None,
+    /// It may need an entry. Its evaluation admits the writes of clients.
+    Possible,
+    /// Some were admitted before it was queued.
+    Admitted,
 }
 
 /// The thread on which a job runs.
@@ -77,18 +91,10 @@ impl BackgroundJob {
         Self { long_writes, exists: false.into(), period: Mutex::default(), may_run: false.into() }
     }
 
-    /// Time since the start of the job, if there is one.
+    /// The start of the job, if there is one, and the time until which the sessions of its entry wait.
     #[inline]
-    pub(crate) fn elapsed(&self) -> Option<Duration> {
-        if !self.exists.load(Ordering::Relaxed) {
-            return None;
-        }
-        self.period.lock().map(|(start, _)| start.elapsed())
-    }
-
-    /// The time until which the sessions of the job's entry wait, if there is a job.
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.period.lock().map(|(_, deadline)| deadline)
+    pub(crate) fn period(&self) -> Option<(Instant, Instant)> {
+        if self.exists.load(Ordering::Relaxed) { *self.period.lock() } else { None }
     }
 
     /// Stops the job. Returns false if none is being evaluated.

@@ -18,7 +18,7 @@ use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::Instant;
 
 use super::draft::Draft;
-use super::job::{Job, Place, Progress};
+use super::job::{Job, Place, Progress, Writes};
 use super::{Partition, Source};
 
 /// A larger value is encoded and decoded on another thread.
@@ -244,6 +244,10 @@ impl<F: FnMut(&mut Draft, Place) -> Option<T> + Send, T: Send> Job for MoveJob<F
 
     fn recorded_replies(&self) -> Vec<Option<Cow<'_, [u8]>>> {
         Vec::new()
+    }
+
+    fn writes(&self) -> Writes {
+        Writes::Possible
     }
 
     fn has_messages(&self) -> bool {

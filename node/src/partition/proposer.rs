@@ -2,6 +2,7 @@
 //! returns their results. An entry has evictions, then the effects of jobs, then other writes.
 
 mod evaluation;
+mod held_back;
 mod in_flight;
 mod seal;
 
@@ -13,6 +14,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::stream::StreamExt;
 use scatterhoard_cluster::{RarelyReady, prefault};
+use scatterhoard_replication::copy::DiskPace;
 use scatterhoard_replication::failpoints::{self, Failpoint, GroupIncarnation, TraceEvent};
 use scatterhoard_replication::{ApplyResult, ProposeError};
 use scatterhoard_ring::Feature;
@@ -24,6 +26,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use self::evaluation::Jobs;
+use self::held_back::HeldBack;
 use self::in_flight::{InFlight, release_clock_late};
 use crate::partition::admission::AdmittedSteps;
 use crate::partition::context::PartitionContext;
@@ -41,6 +44,9 @@ const TURNS_COUNT: usize = 2;
 
 /// An entry is closed at this size, so that one large batch cannot delay heartbeats.
 pub(super) const ENTRY_BYTES_MAX: usize = 256 * 1024;
+
+/// No further entry is added to those in progress at this size, so that followers can report congested disks in time.
+const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 
 /// Bytes evicted in addition to the excess, so that not every write has to evict.
 pub(super) const EVICT_BYTES_MIN: u64 = 64 * 1024;
@@ -96,6 +102,7 @@ pub(crate) async fn serve(
     let mut pending = InFlight::default();
     let mut batches = Vec::with_capacity(BATCHES_COUNT_MAX);
     let mut jobs = Jobs::default();
+    let mut held_back = HeldBack::default();
     // Created once for the whole loop: a new future in each round would register and deregister each time.
     let group = Arc::clone(&partition.group);
     let mut closed = RarelyReady::new(Box::pin(group.wait_stopped()));
@@ -122,11 +129,13 @@ pub(crate) async fn serve(
             () = std::future::ready(()), if is_idle && has_leftovers => {}
             () = partition.over_limit.notified(), if is_idle && !is_over_limit => {}
             () = tokio::time::sleep(EVICT_PAUSE), if is_idle && is_over_limit => {}
+            () = tokio::time::sleep(DiskPace::POLL_INTERVAL), if is_idle && !held_back.is_empty() => {}
         }
         if batches_count_before.max(batches.len()) > 1 || !jobs.queue.is_empty() {
             collect_ready(&mut queue, &mut batches).await;
         }
         batches_count_before = batches.len();
+        held_back.exchange(&partition, &mut batches, &mut jobs);
         // Rejected before submission: the only error after which the writes certainly have no effect.
         let Some(term) = partition.group.leader_term() else {
             reject_all(batches.drain(..).chain(jobs.queue.drain(..)));
@@ -208,8 +217,11 @@ async fn propose(
         if remaining.peek().is_none() {
             return has_evicted;
         }
-        if may_be_long {
-            // The time stands still until it is applied, so the TTLs of the others would start too early.
+        if may_be_long
+            || pending.bytes() >= IN_FLIGHT_BYTES_MAX
+            || partition.group.disk_pace() != DiskPace::Ready
+        {
+            // The time stands still until a long entry is applied, so the TTLs of the others would start too early.
             *batches = remaining.collect();
             jobs.must_yield = has_jobs;
             return has_evicted;
@@ -223,6 +235,7 @@ async fn propose(
 async fn submit(partition: &Partition, entry: NewEntry, pending: &mut InFlight) {
     let NewEntry { bytes, evictions_count: skipped, waiters, term, background, .. } = entry;
     let incarnation = partition.group.spec().incarnation();
+    let written = waiters.iter().any(|it| it.steps_count > 0).then(|| Arc::clone(&partition.group));
     // Jobs without effects are reads: they need no entry if the lease is valid after their evaluation. There are no
     // waiters at all if they have cancelled their writes.
     if skipped == 0 && waiters.iter().all(|it| it.job.is_some() && it.steps_count == 0) {
@@ -250,6 +263,10 @@ async fn submit(partition: &Partition, entry: NewEntry, pending: &mut InFlight) 
                     group.record_eviction();
                 }
                 failpoints::failpoint(Failpoint::BeforeReply).await;
+                let outcome = match written.filter(|_| outcome.is_ok()) {
+                    Some(group) if !group.confirm_disks().await => Err(ProposeError::InDoubt),
+                    Some(_) | None => outcome,
+                };
                 send_results(incarnation, outcome, waiters, skipped);
                 drop(background);
             };

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use scatterhoard_replication::LeaderLease;
+use scatterhoard_replication::copy::DiskPace;
 use scatterhoard_replication::failpoints::{self, Failpoint, TraceEvent};
-use scatterhoard_store::Store;
+use scatterhoard_store::{Read, Store};
 use tokio::time::Instant;
 
 use super::Partition;
@@ -60,6 +61,19 @@ impl Partition {
             self.state_machine.stats.count_lost_lease();
         }
         is_valid
+    }
+
+    /// Waits while slow disks delay an entry that may extend a passed deadline of these keys. Returns the duration of the wait.
+    pub(crate) async fn wait_until_decided(&self, read: &Read<'_>) -> Duration {
+        let start = Instant::now();
+        let is_undecided = || {
+            let store = self.store.lock();
+            store.has_undecided() && store.delays_read(read, self.time(Instant::now()))
+        };
+        while is_undecided() && self.group.has_waited_for_disks(self.delays.write_timeout) {
+            tokio::time::sleep(DiskPace::POLL_INTERVAL).await;
+        }
+        start.elapsed()
     }
 
     /// Waits until no entry is applied in part. Returns the duration of the wait.

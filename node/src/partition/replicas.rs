@@ -390,6 +390,7 @@ pub(crate) async fn open_partition(
         listener,
         memory,
         installed_index: 0.into(),
+        applied_ms_min: u64::MAX.into(),
         long_writes: Arc::default(),
         wait_queue: Mutex::default(),
     });
@@ -403,7 +404,8 @@ pub(crate) async fn open_partition(
     let (maps, start) = (&core.shared.cluster_map, ReplicaStart { slots, origin, file });
     let group = core.groups.open_with(spec, state_machine.clone(), maps, start).await;
     let replicas_min = map.settings.replicas_min;
-    let (partition, queue) = Partition::new(slots, Arc::clone(&group), state_machine, replicas_min);
+    let (partition, queue) =
+        Partition::new(&core.shared, slots, Arc::clone(&group), state_machine, replicas_min);
     let proposing = proposer::serve(Arc::clone(core), Arc::clone(&partition), queue);
     group.runtime().spawn(core.shared.tasks.track(proposing));
     info!(partition = %id, %replica, "replica opened");

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -41,6 +42,8 @@ pub(crate) struct PartitionStateMachine {
     pub(crate) listener: Arc<dyn ReplicaListener>,
     pub(crate) memory: Arc<ReplicaMemory>,
     pub(crate) installed_index: AtomicU64,
+    /// The time of the oldest entry for [`StateMachine::take_applied_age`], or `u64::MAX`.
+    pub(crate) applied_ms_min: AtomicU64,
     pub(crate) long_writes: Arc<LongWrites>,
     /// Locked after the store.
     pub(crate) wait_queue: Mutex<WaitQueue>,
@@ -130,6 +133,7 @@ impl StateMachine for PartitionStateMachine {
         store
             .apply_with(index, payload, each)
             .map_err(|_| Corrupt("entry of a partition's log"))?;
+        self.applied_ms_min.fetch_min(store.stamp().millis(), Ordering::Relaxed);
         let expired_keys = store.take_expired_keys();
         self.finish_change(&mut store);
         drop(store);
@@ -223,6 +227,11 @@ impl StateMachine for PartitionStateMachine {
 
     fn installed_index(&self) -> u64 {
         self.installed_index.load(Ordering::Relaxed)
+    }
+
+    fn take_applied_age(&self) -> Option<Duration> {
+        let oldest_ms = self.applied_ms_min.swap(u64::MAX, Ordering::Relaxed);
+        self.wall.now().millis().checked_sub(oldest_ms).map(Duration::from_millis)
     }
 
     fn wait_for_unlogged_write(&self) {

@@ -78,6 +78,7 @@ pub(super) fn send(
         pipeline;
     let count = commands.len();
     let sent = fence_for(core, &commands).map(|fence| {
+        let deadline = core.shared.postpone(deadline);
         let respond_by = match has_atomic {
             true => ResponseDeadline::AfterScripts(deadline),
             false => ResponseDeadline::At(deadline),
@@ -91,12 +92,16 @@ pub(super) fn send(
     });
     async move {
         let Some((mut request, response)) = sent else { return all_with(Outcome::NotDone, count) };
+        let mut resolve_by = deadline;
         let response = async {
             if let Some(replies) = response.await {
                 return replies;
             }
             let fetch = continued::fetch(&request.core, node, request.fence.request.nonce);
-            forward::replies_of(Box::pin(fetch).await, count)
+            let response = Box::pin(fetch).await;
+            // The wait at the leader does not count.
+            resolve_by = Instant::now() + request.core.shared.config.write_timeout;
+            forward::replies_of(response, count)
         };
         let mut from_successors = Replies::new();
         let successors_know_all = async {
@@ -120,6 +125,7 @@ pub(super) fn send(
         if replies.iter().any(|(outcome, _)| *outcome == Outcome::InDoubt) {
             let known = replies.iter_mut().zip(from_successors);
             known.filter(|(it, _)| it.0 == Outcome::InDoubt).for_each(|(it, known)| *it = known);
+            let deadline = request.core.shared.postpone(resolve_by);
             let _late = timeout_at(deadline, Box::pin(request.resolve(&mut replies))).await;
             keep_order(&request.commands, &mut replies);
         }

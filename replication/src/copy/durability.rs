@@ -4,21 +4,20 @@
 //! towards a commit, also its own, only when the entries are synced. An acknowledgement of committed entries needs no
 //! sync, so a follower with a slow or failed disk stays up to date in memory, and answers heartbeats.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use scatterhoard_ring::{Epoch, GroupId, LogPosition, Persistence, PersistenceMode, ReplicaId};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
 
 use super::Folder;
+use super::back_pressure::BackPressure;
 use super::excerpts::Excerpts;
 use super::states::{Bootstrap, Output, Source};
 use crate::codec::Parsed;
@@ -28,8 +27,8 @@ use crate::state_machine::Applier;
 
 /// Interval between two calls of [`RaftReplica::check_disks`].
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Writes are rejected at this lag. Two intervals may be added to it, and the promise is two seconds.
-const LAG_MAX: Duration = Duration::from_millis(1700);
+/// A follower without a newer report counts as absent.
+pub(super) const REPORT_AGE_MAX: Duration = Duration::from_millis(1700);
 /// Interval between checks of an acknowledgement that does not count yet, and their number before the append is repeated.
 const HELD_INTERVAL: Duration = Duration::from_millis(5);
 const HELD_COUNT_MAX: usize = 100;
@@ -40,7 +39,7 @@ const APPENDING_TIME: Duration = Duration::from_mins(5);
 /// Reason why a leader rejects writes. It concerns so many voters that the others are no majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DiskProblem {
-    /// Their disks fail, or are too slow for the promise of the mode.
+    /// Their disks fail or hang.
     Behind,
     /// Their disks are nearly full. Deletions are still accepted.
     LowOnSpace,
@@ -74,31 +73,50 @@ pub(crate) struct DiskReport {
     pub(crate) is_low_on_space: bool,
     /// An entry has broken a snapshot, and the next attempt is in progress.
     pub(crate) defers_cross_slot_entries: bool,
+    /// The files of its node lack so many bytes that further writes should wait.
+    pub(crate) is_congested: bool,
+    /// It has changes to save, and its disk does not hang.
+    pub(crate) is_busy: bool,
 }
 
 impl DiskReport {
     pub(crate) fn encode(self, out: &mut BytesMut) {
-        let Self { synced, is_appending, has_failed, is_low_on_space, defers_cross_slot_entries } =
-            self;
         let flags = [
-            synced.is_some(),
-            is_appending,
-            has_failed,
-            is_low_on_space,
-            defers_cross_slot_entries,
+            self.synced.is_some(),
+            self.is_appending,
+            self.has_failed,
+            self.is_low_on_space,
+            self.defers_cross_slot_entries,
+            self.is_congested,
+            self.is_busy,
         ];
         out.put_u8(flags.into_iter().rev().fold(0, |all, flag| all << 1 | u8::from(flag)));
-        let LogPosition { term, leader, index } = synced.unwrap_or_default();
+        let LogPosition { term, leader, index } = self.synced.unwrap_or_default();
         [term, leader.number(), index].into_iter().for_each(|number| out.put_u64(number));
     }
 
     pub(crate) fn decode(input: &mut Bytes) -> Parsed<Self> {
         let flags = input.try_get_u8()?;
-        let [is_synced, is_appending, has_failed, is_low_on_space, defers_cross_slot_entries] =
-            std::array::from_fn(|bit| flags >> bit & 1 != 0);
+        let [
+            is_synced,
+            is_appending,
+            has_failed,
+            is_low_on_space,
+            defers_cross_slot_entries,
+            is_congested,
+            is_busy,
+        ] = std::array::from_fn(|bit| flags >> bit & 1 != 0);
         let (term, leader) = (input.try_get_u64()?, ReplicaId::new(input.try_get_u64()?));
         let synced = is_synced.then_some(LogPosition { term, leader, index: input.try_get_u64()? });
-        Ok(Self { synced, is_appending, has_failed, is_low_on_space, defers_cross_slot_entries })
+        Ok(Self {
+            synced,
+            is_appending,
+            has_failed,
+            is_low_on_space,
+            defers_cross_slot_entries,
+            is_congested,
+            is_busy,
+        })
     }
 
     fn has_file(self, mode: PersistenceMode) -> bool {
@@ -125,7 +143,7 @@ pub(crate) struct Durability {
     source: Mutex<Source>,
     /// Copies of parts of `state`, for the paths of writes.
     is_on: AtomicBool,
-    has_problem: AtomicBool,
+    pub(super) has_problem: AtomicBool,
     /// Writes without a log entry that no file has.
     pub(super) unlogged_count: AtomicU64,
     /// The voters that a recovered group needs before its first write; 0 once it has had them.
@@ -158,12 +176,10 @@ pub(super) struct State {
     pub(super) final_file: Option<u64>,
     pub(super) is_writing_snapshot: bool,
     pub(super) snapshot_at: Option<Instant>,
-    followers: BTreeMap<ReplicaId, (DiskReport, Instant)>,
-    /// Recent ends of the log. Only the first is older than [`LAG_MAX`].
-    samples: VecDeque<(Instant, Option<LogPosition>)>,
-    /// The oldest sample that is not synced here.
-    unsynced: Option<(Instant, Option<LogPosition>)>,
-    problem: Option<DiskProblem>,
+    pub(super) followers: BTreeMap<ReplicaId, (DiskReport, Instant)>,
+    pub(super) pressure: BackPressure,
+    /// True if the cluster version has the flags for back pressure in reports.
+    pub(super) reports_load: bool,
 }
 
 impl Durability {
@@ -200,12 +216,21 @@ impl Durability {
         *self.own.borrow()
     }
 
-    fn is_start_recorded(&self) -> bool {
+    /// The report in a response to an append.
+    pub(crate) fn report_to_leader(&self, is_congested: bool) -> DiskReport {
+        let own = self.report();
+        match self.state.lock().reports_load {
+            true => DiskReport { is_congested, ..own },
+            false => DiskReport { is_busy: false, ..own },
+        }
+    }
+
+    pub(super) fn is_start_recorded(&self) -> bool {
         self.folder.get().is_none_or(|it| it.is_start_recorded())
     }
 
     /// Returns true if the operator prefers writes that no disk takes to errors.
-    fn ignores_problems(&self) -> bool {
+    pub(super) fn ignores_problems(&self) -> bool {
         self.persistence().enforced == PersistenceMode::Snapshot
             && self.folder.get().is_some_and(|it| !it.save_policy.lock().stops_writes)
             && self.is_start_recorded()
@@ -255,7 +280,10 @@ impl Durability {
     }
 
     pub(crate) fn record_report(&self, follower: ReplicaId, report: DiskReport) {
-        let followers = &mut self.state.lock().followers;
+        let State { followers, pressure, .. } = &mut *self.state.lock();
+        if report.is_congested {
+            pressure.suspend();
+        }
         // Responses on two connections can overtake each other.
         let before = followers
             .get(&follower)
@@ -295,7 +323,7 @@ impl Durability {
 
     pub(crate) fn defers_cross_slot_entries(&self) -> bool {
         let defers = |(it, at): &(DiskReport, Instant)| {
-            it.defers_cross_slot_entries && at.elapsed() < LAG_MAX
+            it.defers_cross_slot_entries && at.elapsed() < REPORT_AGE_MAX
         };
         self.is_on()
             && (self.report().defers_cross_slot_entries
@@ -380,60 +408,6 @@ impl RaftReplica {
         self.is_unsaved() && self.durability.persistence().enforced == PersistenceMode::Always
     }
 
-    /// Measures the lag of the files, and decides whether this replica would accept writes as the leader.
-    pub(super) fn check_disks(&self, now: Instant) {
-        let membership = Arc::clone(&self.raft().metrics().borrow_watched().membership_config);
-        let (membership, own) = (membership.membership(), self.durability.report());
-        let has_unlogged = self.durability.unlogged_count.load(Ordering::Relaxed) > 0;
-        let (is_recorded, is_ignored) =
-            (self.durability.is_start_recorded(), self.durability.ignores_problems());
-        let State { persistence, followers, samples, unsynced, problem, .. } =
-            &mut *self.durability.state.lock();
-        followers.retain(|id, _| membership.get_node(id).is_some());
-        samples.push_back((now, self.log().last_log_id().map(position)));
-        while samples.get(1).is_some_and(|&(at, _)| now - at >= LAG_MAX) {
-            samples.pop_front();
-        }
-        *unsynced =
-            unsynced.iter().chain(&*samples).copied().find(|it| has_unlogged || it.1 > own.synced);
-
-        let due = samples.front().filter(|&&(at, _)| now - at >= LAG_MAX).and_then(|it| it.1);
-        let report_of = |id: &ReplicaId| match *id == self.spec().replica {
-            true => own,
-            false => followers.get(id).map(|it| it.0).unwrap_or_default(),
-        };
-        let has_majority = |is_good: &dyn Fn(DiskReport) -> bool| {
-            let is_enough = |half: &BTreeSet<_>| {
-                2 * half.iter().filter(|it| is_good(report_of(it))).count() > half.len()
-            };
-            membership.get_joint_config().iter().all(is_enough)
-        };
-        let is_current = |it: DiskReport| match persistence.enforced.has_log() {
-            true => it.synced >= due && (it.is_appending || !it.has_failed),
-            false => !it.has_failed,
-        };
-        let new = if persistence.enforced == PersistenceMode::Off || !self.is_leader() {
-            None
-        } else if !has_majority(&is_current) {
-            Some(DiskProblem::Behind)
-        } else {
-            (!has_majority(&|it| !it.is_low_on_space)).then_some(DiskProblem::LowOnSpace)
-        };
-        self.durability.has_problem.store(new.is_some() || !is_recorded, Ordering::SeqCst);
-        let group = self.spec().group;
-        match (std::mem::replace(problem, new), new) {
-            _ if group == GroupId::Controller => {}
-            (None, Some(problem)) if is_ignored => {
-                warn!(%group, ?problem, "too few disks take the writes; accepting them, as configured")
-            }
-            (None, Some(problem)) => {
-                warn!(%group, ?problem, "too few disks take the writes; rejecting them")
-            }
-            (Some(_), None) => info!(%group, "writes are no longer rejected because of disks"),
-            (None, None) | (Some(_), Some(_)) => {}
-        }
-    }
-
     /// The reason why this leader must reject writes.
     #[must_use]
     #[inline]
@@ -448,7 +422,7 @@ impl RaftReplica {
         if !self.durability.has_problem.load(Ordering::Relaxed) {
             None
         } else if self.durability.is_start_recorded() {
-            self.durability.state.lock().problem
+            self.durability.state.lock().pressure.problem
         } else {
             self.is_leader().then_some(DiskProblem::Behind)
         }
@@ -503,7 +477,7 @@ impl RaftReplica {
             has_file: own.has_file(state.persistence.mode),
             is_writing_snapshot: state.is_writing_snapshot,
             has_failed: own.has_failed,
-            lag: state.unsynced.map(|(at, _)| at.elapsed()).unwrap_or_default(),
+            lag: state.pressure.own_lag(),
             unsaved_count: last_index.saturating_sub(own.synced.unwrap_or_default().index)
                 + self.durability.unlogged_count.load(Ordering::Relaxed),
             snapshot_at: state.snapshot_at,

@@ -51,7 +51,7 @@ impl Folder {
                 ErrorKind::NotFound => Ok(()),
                 _ => Err(error),
             }),
-            false => node_file::write(&*self.disk, FINAL_FILE, &encode(&marks)),
+            false => node_file::write(self, FINAL_FILE, &encode(&marks)),
         };
         self.named(FINAL_FILE, written)
     }

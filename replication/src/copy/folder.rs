@@ -43,7 +43,7 @@ pub struct Folder {
     state: Mutex<State>,
     /// The content of the file `node`. Held by the thread that writes a small file.
     pub(super) saved: Mutex<Option<NodeFile>>,
-    changes: Changes,
+    pub(super) changes: Changes,
     pub(super) start: StartRecord,
     pub(super) statistics: Mutex<DiskStatistics>,
     pub(super) save_policy: Mutex<SavePolicy>,
@@ -248,8 +248,12 @@ impl Folder {
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> T + Send + 'static,
     ) -> T {
-        let _listed = self.changes.begin();
-        self.run(work).await
+        self.changes.watch(self.run(work)).await
+    }
+
+    /// Returns true if the disk works, but a recent change has taken long.
+    pub fn is_slow(&self) -> bool {
+        self.changes.is_slow()
     }
 
     pub(super) fn stalled_for(&self) -> Option<Duration> {
@@ -365,7 +369,7 @@ impl Folder {
             None => self.map(),
         };
         let Some(map) = map else { return Ok(()) };
-        self.named(MAP_FILE, node_file::write(&*self.disk, MAP_FILE, &map.encode()))?;
+        self.named(MAP_FILE, node_file::write(self, MAP_FILE, &map.encode()))?;
         let mut state = self.state.lock();
         if !map.persistence.is_on() || state.node.promises.generation <= map.epoch.generation {
             state.node.promises = SavedPromises::default();
@@ -402,7 +406,7 @@ impl Folder {
         let mut saved = self.saved.lock();
         let node = self.state.lock().node_file();
         if saved.take().as_ref() != Some(&node) {
-            let written = node_file::write(&*self.disk, NODE_FILE, &encode(&node));
+            let written = node_file::write(self, NODE_FILE, &encode(&node));
             if written.is_err() && self.has_data() {
                 self.write_start_note(node.time_ceiling_ms);
             }

@@ -13,9 +13,9 @@ use scatterhoard_ring::codec::Versioned;
 use scatterhoard_ring::{Generation, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::Disk;
 use super::format::{FileHeader, FormatError, file_with_records};
 use super::reader::Batches;
+use super::{Disk, Folder};
 
 pub(super) const NODE_FILE: &str = "node";
 pub(super) const MAP_FILE: &str = "map";
@@ -80,12 +80,15 @@ pub(super) struct NodeFile {
 impl Versioned for NodeFile {}
 
 /// Replaces a small file durably.
-pub(super) fn write(disk: &dyn Disk, name: &str, content: &[u8]) -> io::Result<()> {
+pub(super) fn write(folder: &Folder, name: &str, content: &[u8]) -> io::Result<()> {
+    let disk = &folder.disk;
     let half = file_with_records(content);
     let new = format!("{name}{NEW_SUFFIX}");
     let mut file = disk.create(&new)?;
     file.append(&half.repeat(2))?;
+    folder.changes.record_progress();
     file.sync()?;
+    folder.changes.record_progress();
     disk.rename(&new, name)?;
     disk.sync_folder()
 }

@@ -36,6 +36,6 @@ impl Folder {
         name: &'static str,
         content: Vec<u8>,
     ) -> Result<(), FileError> {
-        self.run(move |this| this.named(name, node_file::write(&*this.disk, name, &content))).await
+        self.run(move |this| this.named(name, node_file::write(this, name, &content))).await
     }
 }

@@ -5,6 +5,7 @@
 //! the newest one in any piece. Otherwise a file could have half of a transaction.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -172,7 +173,9 @@ impl SnapshotStream {
     pub fn begin(group: &Arc<RaftReplica>, slots: SlotRange, map: &ClusterMap) -> Self {
         Self {
             _defers_cross_slot_entries: group.log().snapshot_sender(),
-            snapshot: LocalSnapshot::begin(group, Arc::default()).map(LocalSnapshot::paced),
+            snapshot: LocalSnapshot::begin(group, Arc::default())
+                .map(LocalSnapshot::paced)
+                .inspect(|it| it.tap.is_for_backup.store(true, Ordering::Relaxed)),
             header: Some(FileHeader::new(group.spec(), slots, map)),
             encoder: BatchEncoder::new(group.spec().node.number() ^ group.applied_index()),
         }

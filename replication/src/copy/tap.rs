@@ -1,7 +1,7 @@
 //! Queues of the entries that logs get, for files and backups. A log is purged without regard to them.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -13,6 +13,8 @@ use crate::raft::LogEntry;
 
 /// Limit of all queues of a node together. Beyond it, the longest one ends, and its file is replaced by a new snapshot.
 const QUEUED_BYTES_MAX: usize = 128 << 20;
+/// Leaders delay writes if the queues for files have this size at a majority. The rest is for the entries on their way.
+const CONGESTED_BYTES_MIN: usize = 32 << 20;
 /// Size of the entries in one batch of a file, or that of a single larger entry.
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
@@ -28,6 +30,8 @@ pub(crate) struct Tap {
     queue: Mutex<Result<Queue, Interrupted>>,
     /// Notified when the queue is no longer empty, or has ended.
     changed: Arc<Notify>,
+    /// A slow backup delays no writes.
+    pub(super) is_for_backup: AtomicBool,
     _counted_by_log: Weak<()>,
 }
 
@@ -41,7 +45,13 @@ impl Taps {
     pub(crate) fn add(self: &Arc<Self>, changed: Arc<Notify>, token: Weak<()>) -> Arc<Tap> {
         let queue = Queue { taps: Arc::clone(self), entries: VecDeque::new(), bytes: 0 };
         let queue = Mutex::new(Ok(queue));
-        let tap = Arc::new(Tap { taps: Arc::clone(self), queue, changed, _counted_by_log: token });
+        let tap = Arc::new(Tap {
+            taps: Arc::clone(self),
+            queue,
+            changed,
+            is_for_backup: false.into(),
+            _counted_by_log: token,
+        });
         let mut all = self.all.lock();
         all.retain(|it| it.strong_count() > 0);
         all.push(Arc::downgrade(&tap));
@@ -53,12 +63,23 @@ impl Taps {
         self.bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns true if the files of this node lack so many bytes that a queue may soon end.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.bytes() >= CONGESTED_BYTES_MIN && self.bytes_for_files() >= CONGESTED_BYTES_MIN
+    }
+
+    #[cold]
+    fn bytes_for_files(&self) -> usize {
+        let all = self.all.lock();
+        let taps = all.iter().filter_map(Weak::upgrade);
+        taps.filter(|it| !it.is_for_backup.load(Ordering::Relaxed)).map(|it| it.bytes()).sum()
+    }
+
     #[cold]
     fn end_longest(&self) {
         let all = self.all.lock();
-        let length = |tap: &Arc<Tap>| tap.queue.lock().as_ref().map_or(0, |queue| queue.bytes);
         // Another thread may have made room.
-        let longest = all.iter().filter_map(Weak::upgrade).max_by_key(length);
+        let longest = all.iter().filter_map(Weak::upgrade).max_by_key(|it| it.bytes());
         if let Some(tap) = longest.filter(|_| self.bytes() > QUEUED_BYTES_MAX) {
             tap.end(Interrupted::TooSlow);
         }
@@ -84,6 +105,10 @@ impl Drop for Queue {
 }
 
 impl Tap {
+    fn bytes(&self) -> usize {
+        self.queue.lock().as_ref().map_or(0, |queue| queue.bytes)
+    }
+
     /// Adds an entry instead of all from its index on.
     pub(crate) fn push(&self, entry: &LogEntry) {
         if self.taps.bytes() > QUEUED_BYTES_MAX {
@@ -152,6 +177,9 @@ mod tests {
         }
         assert_eq!(idle.last_index(), Err(Interrupted::TooSlow));
         assert_eq!(busy.last_index(), Ok(Some(100)));
+        assert!(taps.is_congested());
+        busy.is_for_backup.store(true, Ordering::Relaxed);
+        assert!(!taps.is_congested());
         drop(busy);
         assert_eq!(taps.bytes(), 0);
     }

@@ -166,6 +166,7 @@ impl Writer<'_> {
             self.group.set_persistence(map.persistence);
             let durability = &self.group.durability;
             durability.state.lock().excerpts.are_allowed = map.versions.allows(Feature::Excerpts);
+            durability.state.lock().reports_load = map.versions.allows(Feature::DiskLoad);
             // Members may have left, or the mode may be weaker.
             durability
                 .voters_count_min
@@ -178,7 +179,9 @@ impl Writer<'_> {
                 return;
             }
             let is_low = self.folder.statistics.lock().is_low_on_space;
-            self.update_report(|it| it.is_low_on_space = is_low);
+            let has_work = self.has_changes() || self.group.transport.taps.is_congested();
+            let is_busy = has_work && !self.folder.changes.hangs();
+            self.update_report(|it| (it.is_low_on_space, it.is_busy) = (is_low, is_busy));
             self.group.check_disks(Instant::now());
             tokio::select! {
                 biased;

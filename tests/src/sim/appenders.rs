@@ -38,7 +38,7 @@ struct State {
     addresses: Vec<SocketAddr>,
     is_paused: bool,
     appends: [Vec<Append>; CLIENTS.len()],
-    periods: Vec<RangeInclusive<Duration>>,
+    periods: [Vec<RangeInclusive<Duration>>; CLIENTS.len()],
 }
 
 impl Appenders {
@@ -61,7 +61,16 @@ impl Appenders {
 
     /// Permits the outage at the end of this period to lose its last writes.
     pub fn allow_loss(&self, period: RangeInclusive<Duration>) {
-        self.0.borrow_mut().periods.push(period);
+        self.0.borrow_mut().periods.iter_mut().for_each(|it| it.push(period.clone()));
+    }
+
+    /// Permits an outage to lose this span of each client's last acknowledged writes, however long it has waited since.
+    pub fn allow_loss_of_last(&self, span: Duration, outage: Duration) {
+        let State { appends, periods, .. } = &mut *self.0.borrow_mut();
+        for (appends, periods) in appends.iter().zip(periods) {
+            let last = appends.iter().filter_map(|it| it.acknowledged).rfind(|&at| at <= outage);
+            periods.push(last.unwrap_or(outage).saturating_sub(span)..=outage);
+        }
     }
 
     /// The number of clients with an acknowledged write that was sent at this time or later.
@@ -117,7 +126,9 @@ impl Appenders {
                 ..*it
             };
             let appends = Vec::from_iter(state.appends[client].iter().map(before_read));
-            match durability::check(&appends, &Vec::from_iter(found), &state.periods).as_deref() {
+            match durability::check(&appends, &Vec::from_iter(found), &state.periods[client])
+                .as_deref()
+            {
                 Ok([first, .., last]) => span_max = span_max.max(*last - *first),
                 Ok(_) => {}
                 Err(reason) => panic!("{Durability} {keys:?}: {reason}"),

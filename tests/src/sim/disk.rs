@@ -5,6 +5,7 @@
 mod files;
 
 use std::io::{self, Cursor, ErrorKind, Read};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +23,7 @@ use files::{Files, Inode};
 /// The path of the folder on every host.
 pub(super) const FOLDER: &str = "/data";
 
-const LATENCY_MAX: Duration = Duration::from_millis(4);
+const LATENCY: Range<Duration> = Duration::ZERO..Duration::from_millis(4);
 
 /// A node rewrites a file to save a small part of its disk. With this size, that takes two megabytes.
 const CAPACITY_BYTES: u64 = 256 << 20;
@@ -74,7 +75,7 @@ pub struct SimDisk(Arc<Mutex<State>>);
 struct State {
     files: Files,
     rng: StdRng,
-    latency_max: Duration,
+    latency: Range<Duration>,
     capacity_bytes: u64,
     fault: Option<DiskFault>,
     limit: Option<Arc<OperationLimit>>,
@@ -111,7 +112,7 @@ impl SimDisk {
         Self(Arc::new(Mutex::new(State {
             files: Files::default(),
             rng: StdRng::seed_from_u64(seed),
-            latency_max: LATENCY_MAX,
+            latency: LATENCY,
             capacity_bytes: CAPACITY_BYTES,
             fault: None,
             limit: None,
@@ -136,7 +137,12 @@ impl SimDisk {
 
     /// Delays each piece of work by up to this time.
     pub fn slow_down(&self, latency_max: Duration) {
-        self.0.lock().latency_max = latency_max;
+        self.0.lock().latency = Duration::ZERO..latency_max;
+    }
+
+    /// Delays each piece of work by exactly this time.
+    pub fn set_latency(&self, latency: Duration) {
+        self.0.lock().latency = latency..latency;
     }
 
     /// Changes the size of the disk so that this much is free.
@@ -148,7 +154,7 @@ impl SimDisk {
     /// Ends the fault, and restores speed and size.
     pub fn repair(&self) {
         let mut state = self.0.lock();
-        (state.fault, state.latency_max) = (None, LATENCY_MAX);
+        (state.fault, state.latency) = (None, LATENCY);
         state.capacity_bytes = CAPACITY_BYTES;
     }
 
@@ -224,8 +230,8 @@ impl SimDisk {
 impl Disk for SimDisk {
     fn run(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
         let latency = {
-            let State { latency_max, rng, .. } = &mut *self.0.lock();
-            latency_max.mul_f64(rng.random())
+            let State { latency, rng, .. } = &mut *self.0.lock();
+            latency.start + latency.end.saturating_sub(latency.start).mul_f64(rng.random())
         };
         let state = Arc::clone(&self.0);
         // A task, because the work of a real disk goes on when its future is dropped.

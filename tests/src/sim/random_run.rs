@@ -5,6 +5,7 @@
 //! memory only while other copies have its data. All other faults occur without this condition, and concurrently.
 
 mod combined;
+mod delays;
 mod faults;
 mod few_copies;
 mod lasting;

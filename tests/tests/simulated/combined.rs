@@ -8,7 +8,7 @@ use crate::random::{check_run, run_campaign, seeds};
 const SEEDS_COUNT: u64 = 10;
 
 /// Events that must occur, unless there are fewer runs than the default.
-const PLANNED: [&str; 26] = [
+const PLANNED: [&str; 27] = [
     "pipelines done on the Cluster port",
     "pipelines done on the AnyKey port",
     "runs with transactions",
@@ -23,6 +23,7 @@ const PLANNED: [&str; 26] = [
     "an outage during a join",
     "an outage during a leave",
     "an outage during a recovery",
+    "an outage during back pressure",
     "an outage during faults of disks",
     "an outage during moves",
     "an outage during reshapes",

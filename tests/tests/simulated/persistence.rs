@@ -11,6 +11,7 @@ mod moved_keys;
 mod outages;
 mod overlapping;
 mod save_rules;
+mod slow_disks;
 
 use std::time::Duration;
 

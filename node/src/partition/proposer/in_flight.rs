@@ -28,6 +28,10 @@ impl InFlight {
         self.completions.is_empty()
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.entries.iter().map(Bytes::len).sum()
+    }
+
     /// Lets the time and all reads go on. No entry is in flight.
     pub(super) fn finish(&mut self, partition: &Partition) {
         self.entries.clear();

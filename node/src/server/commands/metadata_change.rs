@@ -43,11 +43,12 @@ pub(super) async fn commit<F: Future<Output = Result<Option<MetadataAction>, Cha
     mut plan: impl FnMut(Arc<ClusterMap>) -> F,
 ) -> Result<(), ChangeError> {
     let deadline = Instant::now() + core.shared.config.write_timeout;
-    while Instant::now() < deadline
-        && let Some(map) = metadata::current_map(&core.control, deadline).await
+    let postponed = || core.shared.postpone_for_syncs(deadline);
+    while Instant::now() < postponed()
+        && let Some(map) = metadata::current_map(&core.control, postponed()).await
     {
         if let Some(action) = plan(map).await? {
-            match metadata::request(&core.control, &action, deadline).await {
+            match metadata::request(&core.control, &action, postponed()).await {
                 Ok(()) => {}
                 Err(MetadataError::Conflict) => continue,
                 Err(MetadataError::NotDone) => break,

@@ -19,6 +19,9 @@ pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum pause before the route is checked again.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 
+/// An attempt that exceeds the timeout of writes by this has got more time from its leader.
+const OVERTIME_MIN: Duration = Duration::from_millis(250);
+
 /// The place for the next attempt of a request.
 pub(crate) enum Destination {
     Local(Arc<Partition>),
@@ -75,10 +78,20 @@ impl<'c> LeaderSearch<'c> {
         attempt: impl Fn(Destination) -> F,
     ) -> Result<T, NoLeader> {
         loop {
-            if let Some(result) = attempt(self.next(location).await?).await {
+            let destination = self.next(location).await?;
+            let start = Instant::now();
+            if let Some(result) = attempt(destination).await {
                 return Ok(result);
             }
+            self.deadline += self.granted_time(start);
         }
+    }
+
+    /// The duration of an attempt since `start`, if its leader has made it wait, as for slow disks. That counts against no deadline.
+    pub(crate) fn granted_time(&self, start: Instant) -> Duration {
+        let shared = &self.core.shared;
+        let time = shared.standstills.running_time(start, Instant::now());
+        if time >= shared.config.write_timeout + OVERTIME_MIN { time } else { Duration::ZERO }
     }
 
     /// Waits for the place of the next attempt. The earlier ones must have had no effect.
@@ -104,7 +117,8 @@ impl<'c> LeaderSearch<'c> {
             return Ok(());
         };
         let now = Instant::now();
-        if now >= self.deadline {
+        let deadline = self.core.shared.postpone_for_syncs(self.deadline);
+        if now >= deadline {
             // A failover during the last attempt, or a stall of this node, may have used up the time.
             let has_moved = changes.has_changed().unwrap_or(false);
             let has_stalled = self.core.control.health.is_resuming(now);
@@ -116,7 +130,7 @@ impl<'c> LeaderSearch<'c> {
                 Err(NoLeader::Late)
             };
         }
-        let until = self.deadline.min(now + RETRY_INTERVAL);
+        let until = deadline.min(now + RETRY_INTERVAL);
         let _changed_or_timeout = timeout_at(until, changes.changed()).await;
         Ok(())
     }

@@ -32,7 +32,7 @@ use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::partition::admission::Admitted;
 use crate::partition::draft::{Draft, DraftSize};
-use crate::partition::job::{Job, Place, Progress};
+use crate::partition::job::{Job, Place, Progress, Writes};
 use crate::partition::{Partition, PendingWrite, Source};
 use crate::peer::forward::version_1;
 use crate::server::buffer::BudgetShare;
@@ -223,6 +223,10 @@ impl Job for Evaluation {
             _ => unreachable!("a job has no other results"),
         });
         replies.collect()
+    }
+
+    fn writes(&self) -> Writes {
+        self.sequence.writes()
     }
 
     fn has_messages(&self) -> bool {
@@ -458,7 +462,14 @@ impl<'e> Evaluator<'e> {
                 return Err(Abort::NotDone);
             }
         }
-        if Instant::now() >= self.deadline { Err(Abort::Timeout) } else { Ok(()) }
+        let (now, shared) = (Instant::now(), &self.core.shared);
+        let postponed =
+            || shared.standstills.postpone(self.deadline, shared.config.script_timeout, now);
+        if now >= self.deadline && (self.place != Place::Background || now >= postponed()) {
+            Err(Abort::Timeout)
+        } else {
+            Ok(())
+        }
     }
 
     fn copied_bytes_max(&self) -> usize {

@@ -220,6 +220,11 @@ impl JobRequest {
         self.single().map_or(Effect::Writes, |(_, command)| Effect::of(command))
     }
 
+    /// Returns true if none of its commands can write, also in a transaction.
+    pub(super) fn only_reads(&self) -> bool {
+        self.parts().1.iter().all(|it| it.command().is_ok_and(|it| Effect::of(it) == Effect::Reads))
+    }
+
     pub(crate) fn held_bytes(&self) -> usize {
         let (watched, commands) = self.parts();
         let scripts = self.routing.iter().flat_map(|routing| &routing.scripts);

@@ -7,6 +7,7 @@ use scatterhoard_command::Command;
 use super::job_request::JobRequest;
 use crate::invalidation::tracking::TrackingId;
 use crate::partition::admission::{Admitted, AdmittedSteps};
+use crate::partition::job::Writes;
 use crate::server::request::Effect;
 
 /// Without items, the steps are logged as they are. Otherwise all commands are one job.
@@ -54,6 +55,16 @@ impl Sequence {
         let mut effects = vec![Effect::Writes; self.len()];
         self.items.iter().for_each(|(at, item)| effects[*at] = item.request.effect());
         effects
+    }
+
+    pub(super) fn writes(&self) -> Writes {
+        if self.steps.count() > 0 {
+            Writes::Admitted
+        } else if self.items.iter().all(|(_, item)| item.request.only_reads()) {
+            Writes::None
+        } else {
+            Writes::Possible
+        }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Element<'_>> {

@@ -57,7 +57,7 @@ impl Store {
         read: &Read<'_>,
         now: UnixMillis,
     ) -> Option<MeasuredReply<'_>> {
-        if self.is_between_slices() || self.delays_read(read) {
+        if self.is_between_slices() || self.delays_read(read, now) {
             return None;
         }
         let tables = slot.map_or(Tables::Store(self), |slot| Tables::Slot(self.slot_table(slot)));
@@ -68,17 +68,19 @@ impl Store {
     /// [undecided](Self::set_undecided).
     #[must_use]
     #[inline]
-    pub fn delays_read(&self, read: &Read<'_>) -> bool {
-        (self.has_move_locks() || self.has_undecided()) && self.has_delayed_key(read)
+    pub fn delays_read(&self, read: &Read<'_>, now: UnixMillis) -> bool {
+        (self.has_move_locks() || self.has_undecided()) && self.has_delayed_key(read, now)
     }
 
     #[cold]
-    fn has_delayed_key(&self, read: &Read<'_>) -> bool {
+    fn has_delayed_key(&self, read: &Read<'_>, now: UnixMillis) -> bool {
         // Its patterns may name any key.
         let is_sort = matches!(read, Read::MultiKey(MultiKeyRead::Sort(_)));
+        let may_have_expired =
+            |slot| self.is_undecided(slot) && self.slot_table(slot).deadline_min() <= now.millis();
         is_sort && self.undecided_time().is_some()
             || keys_of_read(read)
-                .any(|it| self.is_moving(it) || self.is_undecided(Slot::for_key(it)))
+                .any(|it| self.is_moving(it) || may_have_expired(Slot::for_key(it)))
     }
 
     /// Copies the keys of a read, without those of the patterns of `SORT`.

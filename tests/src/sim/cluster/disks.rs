@@ -84,6 +84,13 @@ impl Cluster {
         (1..=self.nodes_count()).collect()
     }
 
+    /// Suspends these processes together for a time.
+    pub fn freeze(&mut self, nodes: &[usize], time: Duration) {
+        nodes.iter().for_each(|&node| self.pause(node));
+        self.wait(time);
+        nodes.iter().for_each(|&node| self.resume(node));
+    }
+
     /// Sends `SIGTERM` to a node.
     pub fn request_stop(&mut self, node: usize) {
         self.record_event(format!("stop n{node}"));

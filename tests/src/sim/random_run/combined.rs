@@ -42,6 +42,10 @@ impl OutageClients {
         self.mover.iter().for_each(|it| it.set_paused(is_paused));
     }
 
+    fn allow_loss_before_wait(&self, outage: Duration) {
+        self.appenders.iter().for_each(|it| it.allow_loss_of_last(LOSS_MAX, outage));
+    }
+
     /// Permits an outage at the end of this period to lose its last writes.
     pub(super) fn allow_loss(&self, from: Duration, to: Duration) {
         self.appenders.iter().for_each(|it| it.allow_loss(from..=to));
@@ -145,13 +149,17 @@ impl RandomRun {
         self.make_history_durable(mode);
         let saved_at = self.cluster.elapsed();
         let has_faults = self.rng.random_range(0..3) == 0;
+        let is_slow = !has_faults && self.rng.random();
         if has_faults {
             self.disturb_disks()
+        } else if is_slow {
+            self.begin_back_pressure()
         } else {
             self.wait_random(4000)
         }
         let (leaving, mut changes) = self.begin_change(true);
         changes.extend(has_faults.then_some("faults of disks"));
+        changes.extend(is_slow.then_some("back pressure"));
         for round in 0..self.rng.random_range(1..=3) {
             let mut nodes = if round == 0 && mode != Always || self.rng.random() {
                 self.cluster.nodes()
@@ -165,6 +173,7 @@ impl RandomRun {
             let at = self.end_at_random_operation(&nodes, operations_count_max);
             self.count_overlaps("an outage", &std::mem::replace(&mut changes, vec!["a recovery"]));
             match mode {
+                EverySecond if is_slow => self.outage_clients.allow_loss_before_wait(at),
                 // A failed disk loses the last writes before the rejections, however long these have lasted. A later
                 // round can lose the writes that a kill has left in the page cache, but these are in its period.
                 EverySecond if !has_faults => self.outage_clients.allow_loss(at - LOSS_MAX, at),

@@ -134,6 +134,9 @@ impl RandomRun {
             Fault::PauseAfterAck => self.pause_after_ack(),
             Fault::CutAfterAck => self.cut_after_ack(),
             Fault::PauseTwo => self.pause_two(node),
+            Fault::Freeze => self.freeze_all(),
+            Fault::SlowDisks if self.plan.persistence().is_none() => return,
+            Fault::SlowDisks => self.slow_down_disks_for_a_while(),
             Fault::ClockJump => {
                 let (by, wrong_node) = (self.rng.random_range(1..7200), self.plan.wrong_clock_node);
                 self.cluster.record_event(format!("the clock of n{wrong_node} jumps by {by} s"));

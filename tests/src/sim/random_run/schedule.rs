@@ -70,6 +70,10 @@ pub(super) enum Fault {
     CutAfterAck,
     /// Overlapping suspension of two processes, which resume one after the other.
     PauseTwo,
+    /// Suspension of all processes at once.
+    Freeze,
+    /// All disks are so slow that writes wait.
+    SlowDisks,
     /// Jump of a wall clock.
     ClockJump,
     /// Failure of a replica's Raft core.
@@ -77,7 +81,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 29] = [
+    pub(super) const ALL: [Self; 31] = [
         Self::Crash,
         Self::CrashLoop,
         Self::Kill,
@@ -105,6 +109,8 @@ impl Fault {
         Self::PauseAfterAck,
         Self::CutAfterAck,
         Self::PauseTwo,
+        Self::Freeze,
+        Self::SlowDisks,
         Self::ClockJump,
         Self::CoreDies,
     ];
@@ -141,6 +147,8 @@ impl Fault {
             | Self::PauseAfterAck
             | Self::CutAfterAck
             | Self::PauseTwo
+            | Self::Freeze
+            | Self::SlowDisks
             | Self::ClockJump => false,
         }
     }

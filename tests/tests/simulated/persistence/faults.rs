@@ -83,7 +83,7 @@ fn writes_are_rejected_while_the_disks_of_a_majority_fail() {
         for fault in [ReadOnly, Writes, Syncs, Stalled] {
             let disks = Vec::from_iter((1..=count / 2 + 1).map(|node| it.cluster.disk(node)));
             disks.iter().for_each(|disk| disk.fail(fault));
-            it.cluster.wait(3 * SECOND);
+            it.cluster.wait(if fault == Stalled { 30 * SECOND } else { 3 * SECOND });
             it.assert_writes_rejected("fail or are too slow");
             disks.iter().for_each(SimDisk::repair);
             it.verify();
@@ -234,11 +234,10 @@ fn the_old_files_stay_until_a_recovered_replica_has_its_own() {
     it.end(&ALL, PowerCut);
     ALL.into_iter().for_each(|node| it.cluster.disk(node).fail(NewPartitionFiles));
     it.start(&ALL);
-    let start = it.cluster.elapsed();
     it.cluster.wait(10 * SECOND);
     it.assert_writes_rejected("fail");
-    it.appenders.allow_loss(start..=it.cluster.elapsed());
-    assert!(it.verify_after_power_cut() <= 2 * SECOND);
+    it.appenders.allow_loss_of_last(2 * SECOND, it.cluster.elapsed());
+    it.verify_after_power_cut();
 }
 
 #[test]

@@ -193,17 +193,20 @@ fn two_nodes_that_start_without_the_third_do_not_use_a_wrong_clock() {
 fn keys_expire_while_hanging_disks_delay_a_commit() {
     let mut cluster = builder(3, Always).partitions(1).build(seed());
     let leader = cluster.leader_of("k");
-    let writes = "SET expires v PX 2000\nSET extended v PX 2000\nSET kept v";
+    let writes = "SET expires v PX 2000\nSET extended v PX 2000\nSET kept v EX 100";
     assert_eq!(send(&mut cluster, leader, writes), "OK\nOK\nOK");
     ALL.into_iter().for_each(|node| cluster.disk(node).fail(Stalled));
-    assert!(send(&mut cluster, leader, "PERSIST extended").starts_with("-INDOUBT"));
+    let [writer, reader] = [(); 2].map(|()| cluster.open_connection(leader, Port::AnyKey));
+    let writes = cluster.spawn_command(&writer, "PERSIST extended\nPERSIST kept");
     cluster.wait(3 * SECOND);
     let reads = send(&mut cluster, leader, "GET expires\nGET kept");
     assert_eq!(reads, "nil\nv", "{History} an expired key is read");
-    let read = send(&mut cluster, leader, "GET extended");
-    assert!(read.starts_with("-CLUSTERDOWN"), "{History} the write in doubt decides: {read}");
+    let read = cluster.spawn_command(&reader, "GET extended");
+    cluster.wait(3 * SECOND);
     assert_eq!(send(&mut cluster, leader, "KEYS ext*"), "[extended]");
     ALL.into_iter().for_each(|node| cluster.disk(node).repair());
+    assert_eq!(cluster.wait_task(&writes), "1\n1");
+    assert_eq!(cluster.wait_task(&read), "v", "{History} the delayed write decides");
     cluster.wait_stable();
     assert_eq!(send(&mut cluster, leader, "GET expires\nGET extended"), "nil\nv");
 }

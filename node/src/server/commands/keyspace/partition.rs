@@ -266,6 +266,7 @@ async fn change(
         Ok(replies) => Ok(replies),
         Err(WriteError::NotDone) => Err(KeyspaceError::NotDone),
         Err(WriteError::Cancelled | WriteError::Busy) => Err(KeyspaceError::Cancelled),
+        Err(WriteError::DisksFailed) => Err(KeyspaceError::DisksBehind),
         Err(WriteError::InDoubt) => Err(KeyspaceError::InDoubt),
     }
 }

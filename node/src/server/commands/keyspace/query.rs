@@ -3,6 +3,8 @@
 //! A request is made for a range of slots. If a reshape gives these slots to other partitions meanwhile, it is planned
 //! again: one child alone would report success for a part of the keys.
 
+use std::time::Duration;
+
 use futures_util::stream::{self, StreamExt};
 use scatterhoard_cluster::Target;
 use scatterhoard_ring::{
@@ -23,6 +25,9 @@ use crate::server::dispatch::leader::{Destination, LeaderSearch, NoLeader, RETRY
 
 /// Maximum number of partitions that are queried concurrently.
 const REQUESTS_COUNT_MAX: usize = 16;
+
+/// Additional time for a change at another leader, which may wait for slow disks before each of its entries.
+const DISK_WAIT_MAX: Duration = Duration::from_mins(10);
 
 /// The result for each range of slots.
 type Responses = Vec<(SlotRange, Result<KeyspaceReply, KeyspaceError>)>;
@@ -189,6 +194,19 @@ impl KeyspaceClient {
         }
     }
 
+    /// Waits until the deadline has passed, and this node has stopped leading or responding.
+    async fn wait_until_lost(&self, leader: Target, id: PartitionId, deadline: Instant) {
+        let core = &self.core;
+        let still_leads = || {
+            core.partitions.routing.load().leader_of(GroupId::Partition(id)) == Some(leader.node)
+                && !core.shared.peers.is_unresponsive(leader.node)
+        };
+        tokio::time::sleep_until(deadline).await;
+        while Instant::now() < core.shared.postpone(deadline) || still_leads() {
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
     async fn query_remote(
         &self,
         leader: Target,
@@ -205,7 +223,14 @@ impl KeyspaceClient {
             if request.is_change() { KeyspaceError::InDoubt } else { KeyspaceError::NotDone };
         let remaining_ms = forward::remaining_ms(deadline);
         let sent = PartitionRequest { partition: id, remaining_ms, request };
-        match sent.call(&self.core.shared.peers, leader, deadline).await {
+        let may_wait = sent.request.is_change() && self.core.shared.is_persistent();
+        let respond_by = if may_wait { deadline + DISK_WAIT_MAX } else { deadline };
+        let response = tokio::select! {
+            biased;
+            response = sent.call(&self.core.shared.peers, leader, respond_by) => response,
+            () = self.wait_until_lost(leader, id, deadline), if may_wait => return Err(lost_error),
+        };
+        match response {
             Ok(body) => message::decode_response(body, &sent.request).unwrap_or(Err(lost_error)),
             Err(CallError::NotExecuted(_)) => Err(KeyspaceError::NotDone),
             Err(CallError::Unanswered(_) | CallError::Malformed(_)) => Err(lost_error),

@@ -59,7 +59,7 @@ impl Batch {
         match request.effect() {
             // The sender itself drops the later reads of that client.
             Effect::Reads => hold.map(|_| self.push(position, PartKind::Postponed)),
-            Effect::Writes if hold.is_none() && partition.background.elapsed().is_none() => None,
+            Effect::Writes if hold.is_none() && partition.background.period().is_none() => None,
             Effect::Writes => Some(self.postpone(partition.id, position)),
         }
     }

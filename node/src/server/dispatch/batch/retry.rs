@@ -220,19 +220,28 @@ impl Backlog {
             return Err(ErrorReply::ReplyTooBig);
         }
         let core = Arc::clone(&self.batch.round.core);
-        let deadlines = *self.deadlines.get_or_insert_with(|| Deadlines::from_now(&core));
+        let mut deadlines = *self.deadlines.get_or_insert_with(|| Deadlines::from_now(&core));
         let mut search =
             LeaderSearch::new(&core, self.batch.round.context.origin, deadlines.leader);
         while self.entries[0].result.is_none() {
-            if Instant::now() >= deadlines.start {
+            if Instant::now() >= core.shared.postpone_for_syncs(deadlines.start) {
                 return Err(ErrorReply::ClusterDown);
             }
             let location = self.locate_first(buffer);
             match search.next(location).await.map_err(|it| it.reply(&core, location.slot))? {
-                Destination::Local(_) | Destination::Remote(_) => self.attempt(buffer).await,
+                Destination::Local(_) | Destination::Remote(_) => {
+                    let start = Instant::now();
+                    self.attempt(buffer).await;
+                    let granted = search.granted_time(start);
+                    search.deadline += granted;
+                    deadlines.start += granted;
+                }
                 Destination::Absent => {
                     search.deadline = deadlines.start;
-                    self.serve_absent(location, buffer, deadlines.start).await;
+                    let latest =
+                        Instant::now() + core.shared.config.write_timeout.max(LEADER_TIMEOUT);
+                    let deadline = core.shared.postpone_for_syncs(deadlines.start).min(latest);
+                    self.serve_absent(location, buffer, deadline).await;
                 }
             }
         }

@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::vec::IntoIter;
 
 use futures_util::future::join_all;
+use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_store::Reply;
 use tokio::time::{Instant, Sleep, sleep_until};
 
@@ -118,7 +119,7 @@ pub(crate) async fn complete_runs(
     let mut stopped = Vec::new();
     for work in works(runs) {
         let Some(Submitted { pending, count, job }) = work.submitted.take() else { continue };
-        let outcome = pending.stop_waiting();
+        let outcome = pending.stop_waiting(deadline);
         stopped.push(async move { work.results = results_after(outcome.await, count, job) });
     }
     Box::pin(join_all(stopped)).await;
@@ -160,6 +161,9 @@ fn results_after(
         (WriteError::InDoubt, Effect::Writes) => CommandResult::WithoutReply(Outcome::InDoubt),
         (WriteError::Cancelled, Effect::Writes) => CommandResult::WithoutReply(Outcome::Cancelled),
         (WriteError::Busy, Effect::Writes) => CommandResult::Failed(ErrorReply::Busy),
+        (WriteError::DisksFailed, Effect::Writes) => {
+            CommandResult::Failed(ErrorReply::Disk(DiskProblem::Behind))
+        }
     };
     Results::Listed(Vec::from_iter(effects.into_iter().enumerate().map(result)).into_iter())
 }

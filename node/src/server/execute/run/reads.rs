@@ -181,8 +181,10 @@ async fn read_alone(
     };
     let no_touch = core.shared.settings.is_untouched(context.requester.no_touch);
     let query = |store: &Store, now| {
-        (!store.delays_read(read)).then(|| store.untouched_if(no_touch, || read_now(store, now)))
+        (!store.delays_read(read, partition.time(now)))
+            .then(|| store.untouched_if(no_touch, || read_now(store, now)))
     };
+    let deadline = deadline + partition.wait_until_decided(read).await;
     let keys = match partition.read(deadline, query).await?? {
         Ok(result) => return Some(result),
         Err(keys) => *keys,
