@@ -40,7 +40,7 @@ impl WallClock for SystemClock {
 
 /// Cluster time: the median of the members' clocks at the last synchronization, continued with monotonic
 /// time. So a clock that jumps or is wrong can neither expire keys early nor keep them forever, whichever
-/// node leads.
+/// node leads. Only a single member follows its clock, and only forward.
 ///
 /// A new process has only its own clock, which may be wrong. It must not serve a partition before it is
 /// *synchronized*. It is synchronized by a median of enough clocks to outvote a wrong one, or by a member
@@ -86,6 +86,14 @@ impl SyncedClock {
     pub(crate) fn use_own_clock(&self, now: Instant) {
         let (own, fraction) = self.own.now_with_fraction();
         self.set_cluster_time(now.checked_sub(fraction).unwrap_or(now), own);
+    }
+
+    /// Sets the cluster time forward to this node's clock, but not beyond `limit`.
+    pub(crate) fn follow_own_clock(&self, now: Instant, limit: UnixMillis) {
+        let (own, fraction) = self.own.now_with_fraction();
+        if Some(own.min(limit)) > self.at(now) {
+            self.set_cluster_time(now.checked_sub(fraction).unwrap_or(now), own.min(limit));
+        }
     }
 
     /// Sets the time of a cluster that starts from its folders, if [`Self::sync`] has too few clocks to outvote a wrong one.

@@ -27,6 +27,7 @@ use crate::admin::monitor;
 use crate::clock::{SyncedClock, SystemClock, WallClock};
 use crate::config::{Config, InitialSetting, RuntimeConfig};
 use crate::control::announcer;
+use crate::control::clock_step;
 use crate::control::clock_sync;
 use crate::control::cold_start;
 use crate::control::conf_record;
@@ -283,6 +284,7 @@ impl Node {
             core.shared.tasks.spawn(upgrade::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(sweeper::serve(Arc::clone(&core.partitions)));
             core.shared.tasks.spawn(eviction::serve(Arc::clone(&core.partitions)));
+            core.shared.spawn(clock_step::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(clock_sync::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(tracking::serve(Arc::clone(&core.invalidation)));
             core.shared.tasks.spawn(health::watch_event_loop(Arc::clone(&core.control)));

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use crate::admin::context::AdminContext;
 use crate::admin::status;
 use crate::clock::WallClock as _;
+use crate::control::clock_step;
 use crate::control::health;
 use crate::partition::{queues, start_time};
 
@@ -75,7 +76,12 @@ impl<'a> Tolerance<'a> {
 pub(super) fn time_ahead(core: &AdminContext) -> Option<Duration> {
     let routes = core.partitions.routing.load();
     let times = routes.all_local().map(|it| it.store.lock().stamp());
-    let ahead_ms = times.max()?.millis().saturating_sub(core.shared.wall.now().millis());
+    let time = core.shared.wall.now();
+    let clocks = match clock_step::has_only_clock(&core.control) {
+        true => core.shared.wall.reading(Instant::now()).own,
+        false => time,
+    };
+    let ahead_ms = times.max()?.max(time).millis().saturating_sub(clocks.millis());
     (ahead_ms > start_time::AHEAD_MS_MAX).then(|| Duration::from_millis(ahead_ms))
 }
 

@@ -193,6 +193,7 @@ fn facts(
         failed_members: names(&|member| !is_responsive(core, member.node)),
         failed_disks: names(&|member| failed_disks.contains(&member.node)),
         time_ahead: risks::time_ahead(core),
+        has_only_clock: crate::control::clock_step::has_only_clock(&core.control),
         missing_bytes: memory_missing(core),
         slow_members: names(&|member| slow.get(&member.node).is_some_and(|&since| since <= now_ms)),
         leaving_members: names(&|member| member.state == MemberState::Leaving),

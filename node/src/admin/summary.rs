@@ -40,6 +40,8 @@ pub(super) struct Facts {
     pub(super) failed_disks: Vec<String>,
     /// The time by which a partition on this node is far ahead of the members' clocks.
     pub(super) time_ahead: Option<Duration>,
+    /// True for a single member, whose time does not slow down for its clock.
+    pub(super) has_only_clock: bool,
     /// Memory that one more node would need for a replica that fits on no node.
     pub(super) missing_bytes: u64,
     pub(super) slow_members: Vec<String>,
@@ -79,6 +81,12 @@ impl Facts {
     }
 
     fn wrong_time(&self, ahead: Duration) -> String {
+        if self.has_only_clock {
+            let seconds = ahead.as_secs();
+            return format!(
+                "A partition is {seconds} s ahead of the clocks: keys with EXAT expire early, until this node is restarted."
+            );
+        }
         let end = match self.is_persistent {
             true => "all nodes are stopped and started",
             false => "the clocks have caught up",

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use crate::clock::ClockReading;
+use crate::control::clock_step;
 use crate::control::context::ControlContext;
 use crate::control::messages::{ClockRequest, ClockResponse};
 use crate::peer::request::{Request as _, member_target};
@@ -71,7 +72,8 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         if let Some(map) = core.shared.cluster_map.newest() {
             if let Some(median_ms) = measure(&core, &map).await {
                 let allowed_ms = u64::from(map.settings.clock_skew_ms_max);
-                let is_skewed = median_ms.unsigned_abs() > allowed_ms;
+                let will_follow = median_ms < 0 && clock_step::has_only_clock(&core);
+                let is_skewed = median_ms.unsigned_abs() > allowed_ms && !will_follow;
                 if is_skewed && !is_skew_logged {
                     warn!(
                         median_ms,

@@ -43,9 +43,7 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
         if Instant::now() >= due {
             due = Instant::now() + MAINTENANCE_INTERVAL;
             if is_on && core.shared.wall.is_synced() {
-                folder.set_time_ceiling(
-                    latest_time(&core).plus(CEILING_AHEAD.as_millis() as u64).millis(),
-                );
+                folder.set_time_ceiling(time_ceiling_ms(&core));
             }
             copies::delete_superseded(&core, &map);
             let routing = core.routing.load();
@@ -60,6 +58,11 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
             () = tokio::time::sleep_until(due) => {}
         }
     }
+}
+
+/// The time ceiling to save now.
+pub(crate) fn time_ceiling_ms(core: &PartitionContext) -> u64 {
+    latest_time(core).plus(CEILING_AHEAD.as_millis() as u64).millis()
 }
 
 /// The latest time that any partition on this node has used.

@@ -62,6 +62,8 @@ struct State {
     unverified: Option<Inspection>,
     files: BTreeMap<u64, Arc<DataFile>>,
     last_number: u64,
+    /// See [`Folder::announce_time_ceiling`].
+    announced_ceiling_ms: u64,
     /// The names of files to delete, which are in no list.
     garbage: Vec<String>,
     error_logged_at: Option<Instant>,
@@ -91,6 +93,7 @@ impl State {
 
     fn node_file(&self) -> NodeFile {
         let mut node = self.node.clone();
+        node.time_ceiling_ms = node.time_ceiling_ms.max(self.announced_ceiling_ms);
         if self.unverified.is_none() {
             // A damaged file keeps its length, so that the next start finds the damage again.
             let listed_bytes = |number| self.node.files.get(number).map_or(0, |it| it.1);
@@ -388,6 +391,11 @@ impl Folder {
         // Only a saved map keeps the previous one.
         let min = if self.is_start_recorded() { 0 } else { self.previous_time_ceiling_ms };
         self.state.lock().node.time_ceiling_ms = unix_ms.max(min);
+    }
+
+    /// Sets a minimum for the saved time ceiling, before a step of the time. 0 removes it.
+    pub fn announce_time_ceiling(&self, unix_ms: u64) {
+        self.state.lock().announced_ceiling_ms = unix_ms;
     }
 
     /// Saves the promises, the time ceiling and the lengths of the files.

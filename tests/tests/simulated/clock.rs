@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
+use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_check::history::Action;
-use scatterhoard_tests::sim::{Cluster, Connection, Port, ProcessState};
+use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
+use scatterhoard_tests::sim::{Cluster, Connection, DiskFault, Outage, Port, ProcessState};
 
 const SECOND: Duration = Duration::from_secs(1);
+const HOUR: Duration = Duration::from_secs(3600);
 
 #[test]
 fn a_wrong_clock_stays_corrected_when_only_two_members_are_left() {
@@ -121,6 +124,83 @@ fn a_key_expires_exactly_at_its_absolute_deadline() {
     cluster.wait_until("somebody else leads", |cluster| cluster.leader_of("k") != leader);
     cluster.wait(5 * SECOND);
     assert_exact(&mut cluster);
+}
+
+#[test]
+fn a_single_member_follows_a_forward_step_of_its_clock() {
+    for mode in [None, Some(EverySecond)] {
+        let builder = mode.into_iter().fold(Cluster::builder(1), |it, mode| it.persistence(mode));
+        let mut cluster = builder.build(33);
+        assert_eq!(cluster.send_once(1, "SET login v EX 3600"), "OK");
+        cluster.clock(1).jump(8 * HOUR, false);
+        cluster.wait(SECOND / 4);
+        assert_eq!(cluster.send_once(1, "GET login\nSET cart v EX 1800"), "nil\nOK");
+        assert_exact(&mut cluster);
+        if mode.is_some() {
+            cluster.end_processes(&[1], Outage::Stop);
+            cluster.restart(1);
+            cluster.wait_stable();
+        }
+        assert_eq!(cluster.send_once(1, "GET cart"), "v");
+    }
+}
+
+#[test]
+fn a_member_that_is_cut_off_ignores_a_step_of_its_clock() {
+    let mut cluster = Cluster::builder(3).build(34);
+    let connection = cluster.open_connection(1, Port::Cluster);
+    let before = now_ms(&mut cluster, &connection);
+    cluster.isolate(1);
+    cluster.clock(1).jump(HOUR, false);
+    cluster.wait(8 * SECOND);
+    assert!(now_ms(&mut cluster, &connection) < before + 60_000, "{Durability} keys expire early");
+}
+
+#[test]
+fn tokens_and_ids_keep_increasing_after_a_step_forward_and_back() {
+    let next = |cluster: &mut Cluster| {
+        let replies = cluster.send_once(1, "HOARD.SET lock me VERSION\nXADD stream * f v");
+        let numbers =
+            Vec::from_iter(replies.split(['\n', '-']).map(|it| it.parse::<u64>().unwrap()));
+        (numbers[0], (numbers[1], numbers[2]))
+    };
+    for mode in [Always, EverySecond, Snapshot] {
+        let mut cluster = Cluster::builder(1).persistence(mode).build(35);
+        let mut all = vec![next(&mut cluster)];
+        for is_back in [false, true] {
+            cluster.clock(1).jump(HOUR, is_back);
+            cluster.wait(3 * SECOND);
+            assert_eq!(cluster.summary_of(1).contains("ahead of the clocks"), is_back);
+            all.push(next(&mut cluster));
+        }
+        cluster.end_processes(&[1], Outage::Stop);
+        cluster.restart(1);
+        cluster.wait_stable();
+        all.push(next(&mut cluster));
+        assert!(all.is_sorted_by(|one, next| one.0 < next.0 && one.1 < next.1), "{all:?}");
+        assert!(!cluster.summary_of(1).contains("ahead of the clocks"));
+    }
+}
+
+#[test]
+fn a_crash_between_a_step_forward_and_back_repeats_no_token() {
+    let token = |it: &mut Cluster| it.send_once(1, "HOARD.SET k v VERSION").parse::<u64>().unwrap();
+    for (mode, hangs) in [(Snapshot, true), (Snapshot, false), (EverySecond, true)] {
+        let mut cluster = Cluster::builder(1).persistence(mode).build(36);
+        cluster.wait(2 * SECOND);
+        if hangs {
+            cluster.disk(1).fail(DiskFault::Stalled);
+        }
+        cluster.clock(1).jump(HOUR, false);
+        cluster.wait(SECOND / 4);
+        let before = token(&mut cluster);
+        cluster.crash(1);
+        cluster.disk(1).repair();
+        cluster.clock(1).jump(HOUR, true);
+        cluster.restart(1);
+        cluster.wait_stable();
+        assert!(token(&mut cluster) > before, "{Durability} in the mode {mode}");
+    }
 }
 
 /// Checks that deadlines deviate by no more than rounding to milliseconds and the latency of a message.
