@@ -10,6 +10,7 @@ pub(crate) mod eviction;
 pub(crate) mod hit_ratio;
 pub(crate) mod job;
 pub(crate) mod key_move;
+mod linked_slots;
 pub(crate) mod listener;
 pub(crate) mod long_work;
 pub(crate) mod memory;
@@ -282,6 +283,7 @@ pub(crate) struct Partition {
     /// False if the wait queue is empty. Changes only while that is locked.
     may_have_waiters: AtomicBool,
     moves: key_move::MoveTasks,
+    pub(crate) linked_slots: Arc<linked_slots::LinkedSlots>,
     queue: mpsc::Sender<WriteBatch>,
     state_machine: Arc<PartitionStateMachine>,
 }
@@ -320,6 +322,7 @@ impl Partition {
             nonces_count: AtomicU64::new(0),
             may_have_waiters: AtomicBool::new(false),
             moves: key_move::MoveTasks::default(),
+            linked_slots: Arc::default(),
             queue,
             state_machine,
         };

@@ -110,6 +110,7 @@ impl Partition {
         write: &'w Write<'a>,
         buffer: &'a mut Vec<u8>,
     ) -> Result<Admitted<'w, 'a>, Rejection> {
+        self.linked_slots.record_command(write);
         match write.feature() {
             Some(feature) if !self.allows(feature) => Err(Rejection::NeedsUpgrade(feature)),
             Some(_) | None => Ok(Admitted(self.prepare(write, buffer))),

@@ -11,14 +11,15 @@ use parking_lot::Mutex;
 use scatterhoard_replication::RaftReplica;
 use scatterhoard_ring::{Database, Slot, SlotRange};
 use scatterhoard_store::{
-    EntryVersion, LoggedStep, MoveDecision, MoveLock, MoveRecord, MovedValue, ReplaceCause, Steps,
-    UnixMillis, Write, encode_header_of, keys_of_write,
+    EntryVersion, LoggedStep, MoveDecision, MoveLock, MoveRecord, MovedValue, ReplaceCause, Step,
+    Steps, UnixMillis, Write, encode_header_of, keys_of_write,
 };
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::Instant;
 
 use super::draft::Draft;
 use super::job::{Job, Place, Progress, Writes};
+use super::linked_slots::LinkedSlots;
 use super::{Partition, Source};
 
 /// A larger value is encoded and decoded on another thread.
@@ -198,6 +199,7 @@ impl Partition {
             result: None,
             sender,
             group,
+            linked_slots: Arc::clone(&self.linked_slots),
             has_steps: false,
             excerpt: None,
         });
@@ -228,6 +230,7 @@ struct MoveJob<F, T> {
     result: Option<T>,
     sender: oneshot::Sender<Option<T>>,
     group: Arc<RaftReplica>,
+    linked_slots: Arc<LinkedSlots>,
     has_steps: bool,
     excerpt: Option<Bytes>,
 }
@@ -238,7 +241,15 @@ impl<F: FnMut(&mut Draft, Place) -> Option<T> + Send, T: Send> Job for MoveJob<F
         self.result = (self.evaluate)(draft, place);
         let steps = draft.steps_since(before);
         self.has_steps = !steps.is_empty();
-        self.excerpt = (self.has_steps && self.group.takes_excerpts()).then(|| excerpt_of(steps));
+        let is_linked = |step: LoggedStep<'_>| match step {
+            LoggedStep::Write(Step { write: Write::RecordMove { key, .. }, .. }) => {
+                self.linked_slots.contains(key)
+            }
+            _ => false,
+        };
+        let stands_alone =
+            self.group.takes_excerpts() && !Steps::new(steps).flatten().any(is_linked);
+        self.excerpt = (self.has_steps && stands_alone).then(|| excerpt_of(steps));
         if self.result.is_some() { Progress::Done } else { Progress::Interrupted }
     }
 

@@ -54,6 +54,9 @@ impl RaftReplica {
     /// own. The leader must call this after it has applied each such entry, and before it proposes the next one.
     pub fn record_excerpt(&self, excerpt: Option<Bytes>) {
         let Some(at) = self.log().last_log_id().map(position) else { return };
+        if excerpt.is_none() {
+            self.durability.keep_appending();
+        }
         let excerpts = &mut self.durability.state.lock().excerpts;
         match excerpt {
             Some(bytes) => excerpts.unsaved.push((at, bytes)),

@@ -148,6 +148,7 @@ impl Evaluation {
     ) -> Result<CommandResult, Abort> {
         let (mut reply, protocol) = (Vec::new(), self.caller.protocol);
         let mut evaluator = Evaluator { may_end_job, ..Evaluator::new(self, draft, term, place) };
+        evaluator.is_atomic = element.plain_effect().is_none();
         let (result, request) = match element {
             Element::Step(write) => (evaluator.evaluate_step(write, protocol, &mut reply), None),
             Element::Item(item) => {
@@ -290,6 +291,8 @@ struct Evaluator<'e> {
     reader: Option<TrackingId>,
     /// True if the command leaves the job when it is long or large.
     may_end_job: bool,
+    /// True for a script or transaction.
+    is_atomic: bool,
     has_tracked_keys: bool,
     draft: &'e mut Draft,
     /// The size of the draft before the request.
@@ -330,6 +333,7 @@ impl<'e> Evaluator<'e> {
             user: None,
             reader: None,
             may_end_job: false,
+            is_atomic: false,
             has_tracked_keys: false,
             start: draft.size(),
             draft,

@@ -72,6 +72,30 @@ fn moves_between_other_writes_need_no_new_files_and_survive_a_power_cut() {
     }
 }
 
+#[test]
+fn a_move_does_not_destroy_a_saved_value_that_has_another_name_now() {
+    let renames = [
+        "RENAME a old",
+        "RENAME a {a}old",
+        "COPY a old\nDEL a",
+        "EVAL redis.call('SET','old',redis.call('GETDEL','a')) 0",
+    ];
+    for rename in renames {
+        for moving in ["SELECT 2\nSET a new\nMOVE a 1", "SET a new\nMOVE a 2"] {
+            let mut cluster = builder(1, Snapshot).partitions(1).build(seed());
+            let lines =
+                format!("SELECT 2\nSET n 1\nSELECT 1\nSET a saved\nSAVE\n{rename}\n{moving}");
+            let replies = send(&mut cluster, 1, &lines);
+            assert!(replies.ends_with("\n1") && !replies.contains('-'), "{replies}");
+            cluster.end_processes(&[1], PowerCut);
+            restart(&mut cluster);
+            let values = send(&mut cluster, 1, "SELECT 1\nMGET a old {a}old\nSELECT 2\nGET a");
+            let is_whole = values.contains("saved") && values.matches("new").count() == 1;
+            assert!(is_whole, "{Durability} {lines}: {values}");
+        }
+    }
+}
+
 /// Before version 3, a move needs the whole log, as a reshape or a change of the voters does in any version.
 #[test]
 fn a_sync_after_writes_without_the_log_gets_a_new_file() {

@@ -125,6 +125,9 @@ impl Evaluator<'_> {
 
     fn write(&mut self, write: &Write<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
         let (partition, buffer) = (self.partition, &mut Vec::new());
+        if self.is_atomic {
+            partition.linked_slots.mark(write);
+        }
         let admitted = match write.has_long_conversion() {
             true => self.run_long(|_| Ok(partition.admit_in_job(write, buffer)))?,
             false => partition.admit_in_job(write, buffer),
