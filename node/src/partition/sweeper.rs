@@ -165,7 +165,7 @@ struct Round {
 impl Round {
     fn add(&mut self, stats: &ExpireStats, has_garbage: bool) {
         self.examined_count += stats.examined_count as u64;
-        self.expired_count += stats.keys_count as u64;
+        self.expired_count += stats.removed_count as u64;
         self.bytes += stats.bytes;
         self.has_garbage |= has_garbage;
         self.is_done &= stats.is_done;

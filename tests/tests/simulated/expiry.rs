@@ -81,3 +81,21 @@ fn a_key_does_not_expire_while_a_write_that_extends_it_is_replicated() {
         assert_eq!(cluster.send_command(&reader, "GET k"), "v");
     }
 }
+
+#[test]
+fn many_expired_fields_do_not_delay_the_events_of_other_keys() {
+    let mut cluster = Cluster::builder(1).partitions(1).build(503);
+    let connection = cluster.open_connection(1, Port::AnyKey);
+    cluster.send_command(&connection, "CONFIG SET notify-keyspace-events Exh");
+    let fields = (0..40_000).map(|field| format!("{field} v")).collect::<Vec<_>>().join(" ");
+    // Keys before, in and after the slot of the hash.
+    let keys = "SET b v PX 2000\nSET {c}k v PX 2000\nSET a v PX 2000";
+    let writes = format!("MULTI\nHSETEX c PX 2000 FIELDS 40000 {fields}\n{keys}\nEXEC");
+    cluster.send_command(&connection, &format!("SELECT 1\nHSET c kept v\n{writes}"));
+    cluster.send_without_reply(&connection, "PSUBSCRIBE __keyevent@1__:*expired");
+    cluster.wait(3 * SECOND);
+    cluster.send_command(&connection, "PING");
+    let events = connection.take_earlier_pushes();
+    assert_eq!(events[..20].iter().filter(|it| it.contains(":expired")).count(), 3);
+    assert_eq!(cluster.receive_push(&connection, SECOND), None, "all fields are freed");
+}

@@ -86,6 +86,8 @@ pub(crate) struct Removals {
     bulk: VecDeque<BulkRemoval>,
     /// Number of all evicted keys, including those that are no longer recorded.
     pub(crate) evicted_count: u64,
+    /// The budget that the current run of active expiry has spent on the fields of hashes.
+    pub(crate) fields_cost: usize,
     /// Events for keyspace notifications. They are here because active expiry records both.
     pub(crate) events: RecordedEvents,
 }

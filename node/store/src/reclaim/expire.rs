@@ -14,6 +14,8 @@ pub struct ExpireStats {
     pub bytes: usize,
     /// Number of examined or freed items. One costs 10 to 100 ns.
     pub examined_count: usize,
+    /// The part of `examined_count` that has removed something: keys, negative entries, or fields of hashes.
+    pub removed_count: usize,
     /// True if nothing is left to free at the current timestamp. Otherwise the budget is used up.
     pub is_done: bool,
 }
@@ -28,6 +30,7 @@ impl Store {
         }
         let (before, garbage_before) = (self.usage(), self.garbage_bytes());
         let (mut budget_left, mut removals) = (budget, std::mem::take(&mut self.removals));
+        removals.fields_cost = 0;
         let is_done = self.expire_slots(&mut budget_left, &mut removals);
         self.removals = removals;
         let (after, garbage_after) = (self.usage(), self.garbage_bytes());
@@ -36,6 +39,8 @@ impl Store {
             keys_count: before.keys_count - after.keys_count,
             bytes: bytes_before.saturating_sub(after.bytes as u64 + garbage_after) as usize,
             examined_count: budget - budget_left,
+            removed_count: before.entries_count() - after.entries_count()
+                + self.removals.fields_cost,
             is_done,
         }
     }
@@ -56,12 +61,12 @@ impl Store {
 
     /// Returns true if a later timestamp would allow replicas to remove something: a key has expired by
     /// `now`, but not by the last timestamp. The leader then logs an entry without steps. May return a false
-    /// positive once for a removed key, until the next run of active expiry.
+    /// positive until active expiry is done: the work that is left in a slot hides its later deadlines.
     #[must_use]
     pub fn is_expiry_due(&self, now: UnixMillis) -> bool {
-        let newly_due = self.stamp.millis() + 1..=now.millis();
-        self.deadline_min <= now.millis()
-            && self.slots.iter().any(|table| newly_due.contains(&table.deadline_min()))
+        self.stamp < now
+            && self.deadline_min <= now.millis()
+            && self.slots.iter().any(|table| table.deadline_min() <= now.millis())
     }
 
     /// Returns true if no slot has work left. A slot without work costs a few nanoseconds, which the budget
@@ -72,7 +77,8 @@ impl Store {
             let at = (self.expire_from + step) % self.slots.len();
             while self.slots[at].deadline_min() <= stamp.millis() {
                 if *budget == 0 {
-                    self.expire_from = at;
+                    // A slot that has had a whole budget goes last, so that it cannot delay the others.
+                    self.expire_from = at + usize::from(step == 0);
                     return false;
                 }
                 self.update_slot(at, |table| table.run_active_expiry(stamp, budget, removals));

@@ -96,6 +96,7 @@ impl SlotTable {
                     item.remove_expired_fields((seed, stamp), count_max, &mut removals.events)
                 });
                 *budget = budget.saturating_sub(count * FIELD_COST);
+                removals.fields_cost += count * FIELD_COST;
             }
         }
     }
