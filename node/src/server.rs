@@ -8,6 +8,7 @@ pub(crate) mod clients;
 pub(crate) mod commands;
 pub(crate) mod connection;
 pub(crate) mod context;
+mod cursor;
 pub(crate) mod dispatch;
 pub(crate) mod errors;
 mod execute;

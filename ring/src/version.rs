@@ -94,6 +94,8 @@ pub enum Feature {
     OneMaster,
     /// Changes of the number of replicas and of its minimum.
     ReplicaChanges,
+    /// Cursors of `SCAN` below 2^53.
+    ShortCursors,
 }
 
 impl Feature {
@@ -122,6 +124,7 @@ impl Feature {
             | Self::Excerpts
             | Self::OneMaster
             | Self::ReplicaChanges => ClusterVersion(3),
+            Self::ShortCursors => ClusterVersion(4),
         }
     }
 
@@ -131,6 +134,7 @@ impl Feature {
         match self {
             Self::PendingRequestV2 => "multiplication or a statement with a value",
             Self::LongCommands => "a command on very many elements",
+            Self::ShortCursors => "a short cursor",
             Self::NodeEviction => "eviction among all keys of a node",
             Self::CheckedLexBounds => "a checked range of names",
             Self::PatchedLua => "a library with nested [[ or over 5000 branches",

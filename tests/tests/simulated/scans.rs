@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use scatterhoard_node::ClusterVersion;
 use scatterhoard_tests::sim::{Cluster, Connection, Port};
 
 const KEYS_COUNT: usize = 400;
@@ -18,7 +19,10 @@ const PAUSE: Duration = Duration::from_millis(1500);
 
 /// Creates three nodes that share the leadership of all keys.
 fn filled(seed: u64) -> Cluster {
-    let mut cluster = Cluster::builder(3).build(seed);
+    fill(Cluster::builder(3).build(seed))
+}
+
+fn fill(mut cluster: Cluster) -> Cluster {
     let connection = cluster.open_connection(1, Port::AnyKey);
     let replies =
         cluster.send_command_per_key(&connection, 0..KEYS_COUNT, |key| format!("SET k{key} v"));
@@ -125,4 +129,53 @@ fn a_scan_at_the_any_key_port_finds_every_key() {
         }
         assert_eq!(found.len(), KEYS_COUNT);
     }
+}
+
+#[test]
+fn every_cursor_is_exact_as_a_javascript_number() {
+    let mut cluster = fill(Cluster::builder(1).build(703));
+    let [any_key, led, unsharded] =
+        [Port::AnyKey, Port::Cluster, Port::AnyKey].map(|port| cluster.open_connection(1, port));
+    cluster.send_command(&unsharded, "SELECT 1");
+    cluster.send_command_per_key(&unsharded, 0..KEYS_COUNT, |at| {
+        format!("SET k{{t}}{at} v\nHSET h k{at:070} v\nSADD s k{at}\nZADD z 1 k{at}")
+    });
+    let script = "EVAL return(redis.call('SCAN',tostring(tonumber(ARGV[1])))) 0";
+    let others = ["SCAN", script, "HSCAN h", "SSCAN s", "ZSCAN z"].map(|it| (&unsharded, it));
+    for (connection, command) in [(&any_key, "SCAN"), (&led, "SCAN")].into_iter().chain(others) {
+        let (mut cursor, mut found_count) = (0_u64, 0);
+        loop {
+            let reply = cluster.send_command(connection, &format!("{command} {cursor}"));
+            cursor = reply[1..].split(' ').next().unwrap().parse().expect(&reply);
+            found_count += reply.matches('k').count();
+            assert!(cursor < 1 << 53 && found_count <= KEYS_COUNT, "{command}: {cursor}");
+            if cursor == 0 {
+                break;
+            }
+        }
+        assert_eq!(found_count, KEYS_COUNT, "{command}");
+    }
+}
+
+#[test]
+fn a_scan_continues_after_the_cluster_version_has_changed() {
+    let mut cluster = fill(Cluster::builder(3).version_max(ClusterVersion::new(3)).build(704));
+    let (mut found, mut cursor) = (BTreeSet::new(), "0".to_owned());
+    cluster.install_latest();
+    for node in 1..=3 {
+        let connection = cluster.open_connection(1, Port::AnyKey);
+        cursor = scan(&mut cluster, &connection, &cursor, &mut found).unwrap();
+        assert!(cursor.parse::<u64>().unwrap() >= 1 << 48, "earlier releases can read it");
+        cursor = cursor.parse::<f64>().unwrap().to_string();
+        cluster.kill(node);
+        cluster.restart(node);
+        cluster.wait_stable();
+    }
+    cluster.wait_until("the version changes", |it| it.versions(1).1 > 3);
+    let connection = cluster.open_connection(1, Port::AnyKey);
+    while cursor != "0" {
+        cursor = scan(&mut cluster, &connection, &cursor, &mut found).unwrap();
+        assert!(cursor.parse::<u64>().unwrap() < 1 << 53);
+    }
+    assert_eq!(found.len(), KEYS_COUNT);
 }

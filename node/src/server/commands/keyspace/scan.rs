@@ -20,6 +20,7 @@ use super::{
 };
 use crate::admin::readiness;
 use crate::origin::Origin;
+use crate::server::cursor::{CursorForm, MarkedCursor, cursor_number, parse_cursor};
 use crate::server::dispatch::leader::RETRY_INTERVAL;
 
 /// Maximum number of partitions that one `SCAN` examines: most of a large cluster may be empty.
@@ -35,36 +36,6 @@ const SCANNED_BYTES_MAX: usize = 8 << 20;
 /// the first page from all nodes one after the other, and the new leader may have answered before it led the
 /// partition.
 const LEADER_SETTLE_TIME: Duration = Duration::from_millis(100);
-
-/// Cursor of a scan on the cluster port: the position, and a hash of the slots that the node led at the
-/// start. Its number is below 2^62, and 0 only at the start and the end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct MarkedCursor {
-    slots_hash: u16,
-    position: Cursor,
-}
-
-impl MarkedCursor {
-    /// The hash replaces this number of low bits of the position. They are 0 as long as no slot has 2^32
-    /// buckets.
-    const HASH_BITS: u32 = u16::BITS;
-    const CURSOR_BITS: u32 = 62 - Self::HASH_BITS;
-
-    fn number(self) -> u64 {
-        debug_assert!(
-            self.position.number().trailing_zeros() >= Self::HASH_BITS,
-            "too many buckets in a slot"
-        );
-        u64::from(self.slots_hash) << Self::CURSOR_BITS | self.position.number() >> Self::HASH_BITS
-    }
-
-    /// `None`: not a cursor from the cluster port.
-    fn parse(number: u64) -> Option<Self> {
-        let slots_hash = u16::try_from(number >> Self::CURSOR_BITS).ok()?;
-        let position = (number & ((1 << Self::CURSOR_BITS) - 1)) << Self::HASH_BITS;
-        Some(Self { slots_hash, position: Cursor::new(position) })
-    }
-}
 
 /// Hash of the slots that a node leads.
 fn hash_slots(ranges: &[SlotRange]) -> u16 {
@@ -82,8 +53,8 @@ impl KeyspaceClient {
         match self.origin {
             Origin::AnyKey => {
                 let (next, keys) =
-                    self.scan_ranges(scan, Cursor::new(scan.cursor), self.ranges()?).await?;
-                Ok((next.number(), keys))
+                    self.scan_ranges(scan, parse_cursor(scan.cursor), self.ranges()?).await?;
+                Ok((cursor_number(next, CursorForm::of(&self.core.shared)), keys))
             }
             Origin::Cluster | Origin::Peer => self.scan_led(scan).await,
         }
@@ -110,12 +81,8 @@ impl KeyspaceClient {
         if hash_slots(&self.ranges()?) != slots_hash {
             return Err(moved_error);
         }
-        let next = if next == Cursor::START {
-            0
-        } else {
-            MarkedCursor { slots_hash, position: next }.number()
-        };
-        Ok((next, keys))
+        let next = MarkedCursor { slots_hash, position: next };
+        Ok((next.number(CursorForm::of(&self.core.shared)), keys))
     }
 
     /// Appends an array of all matching keys.
@@ -296,22 +263,7 @@ impl ScanProgress {
 
 #[cfg(test)]
 mod tests {
-    use scatterhoard_ring::Slot;
-
     use super::*;
-
-    #[test]
-    fn decoding_returns_the_encoded_cursor() {
-        for slot in [0, 1, 16_383] {
-            for hash in [1 << 16, 0x8000 << 32, 0xffff_ffff << 16] {
-                let at = Cursor::at_slot(Slot::new(slot).unwrap()).number() | hash;
-                let cursor = MarkedCursor { slots_hash: 0xabcd, position: Cursor::new(at) };
-                assert!((1..1 << 62).contains(&cursor.number()));
-                assert_eq!(MarkedCursor::parse(cursor.number()), Some(cursor));
-            }
-        }
-        assert_eq!(MarkedCursor::parse(1 << 62), None);
-    }
 
     #[test]
     fn different_slot_ranges_have_different_hashes() {

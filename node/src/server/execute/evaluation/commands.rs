@@ -14,6 +14,7 @@ use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::partition::admission::Admitted;
 use crate::pubsub::{Name, Scope};
+use crate::server::cursor::{CursorForm, cursor_number, parse_cursor};
 use crate::server::errors::put_error_reply;
 use crate::server::execute::local_read::{LocalRead, NotServed, View};
 
@@ -269,14 +270,14 @@ impl Evaluator<'_> {
                 let count = usize::try_from(scan.count).unwrap_or(usize::MAX);
                 let (next, keys) = match scan.kind {
                     ScanKind::Any | ScanKind::Only(_) => self.scan(
-                        Cursor::new(scan.cursor),
+                        parse_cursor(scan.cursor),
                         count,
                         scan.pattern,
                         scan.kind.value_type(),
                     )?,
                     ScanKind::Absent => (Cursor::START, Vec::new()),
                 };
-                put_page(out, next.number(), &keys);
+                put_page(out, cursor_number(next, CursorForm::of(&self.core.shared)), &keys);
             }
             KeyspaceCommand::RandomKey => match self.random_key()? {
                 Some(key) => out.bulk(&key),
