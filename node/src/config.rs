@@ -25,6 +25,7 @@ pub use self::embedded::NodeOptions;
 pub use self::format::parse_partition_count;
 pub(crate) use self::initial::InitialSetting;
 pub use self::listener::ClientListener;
+pub(crate) use self::memory_size::process_bytes_max;
 pub use self::redis_paths::RedisPaths;
 use self::setting::Parameter;
 pub(crate) use self::setting::Setter;

@@ -16,5 +16,6 @@ pub(crate) mod forward;
 #[cfg(test)]
 mod recorded;
 mod request;
+mod request_limits;
 
 pub(crate) use clients::login::watch_users;

@@ -4,6 +4,7 @@
 
 mod certificates;
 mod handshake;
+mod read_ahead;
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,21 +14,20 @@ use std::time::Duration;
 
 use scatterhoard_cluster::{BoxStream, LogLimiter};
 use scatterhoard_tls::Certificate;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use self::certificates::Certificates;
 use self::handshake::Handshaker;
+use self::read_ahead::ReadAhead;
+pub(crate) use self::read_ahead::poll_append;
 use crate::clock::WallClock;
 use crate::config::{Config, Requirement, TlsClientUser};
 
 /// The type of the record with which every TLS client begins. No request of RESP or HTTP does.
 const HANDSHAKE_RECORD: u8 = 0x16;
-
-/// rustls alone would make a system call for each 4 KiB. The reads of a plain session bypass a buffer of this size.
-const READ_BYTES: usize = 16 << 10;
 
 /// Limits for discarding the requests of a refused client.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -164,7 +164,7 @@ impl Tls {
     ) -> io::Result<Connection> {
         let plain = |stream| Connection { stream, is_encrypted: false, user: None };
         let Some(server) = &self.server else { return Ok(plain(stream)) };
-        let mut stream = BufReader::with_capacity(READ_BYTES, stream);
+        let mut stream = ReadAhead::new(stream);
         // The pool of a plain client may open a connection long before its first command.
         let received = match self.is_required_by(rule) {
             true => timeout(handshake::TIMEOUT, stream.fill_buf()).await??,
@@ -197,7 +197,7 @@ impl Tls {
 pub(crate) async fn close_with(mut stream: BoxStream, last: &[u8]) {
     let _closed_anyway = timeout(LINGER_TIMEOUT, async {
         stream.write_all(last).await?;
-        stream.shutdown().await?;
+        let _may_be_repeated = stream.shutdown().await;
         tokio::io::copy(&mut stream.take(LINGER_BYTES_MAX), &mut tokio::io::sink()).await
     })
     .await;

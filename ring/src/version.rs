@@ -96,6 +96,8 @@ pub enum Feature {
     ReplicaChanges,
     /// Cursors of `SCAN` below 2^53.
     ShortCursors,
+    /// Requests and transactions that only their bytes limit.
+    ManyArguments,
 }
 
 impl Feature {
@@ -124,7 +126,7 @@ impl Feature {
             | Self::Excerpts
             | Self::OneMaster
             | Self::ReplicaChanges => ClusterVersion(3),
-            Self::ShortCursors => ClusterVersion(4),
+            Self::ShortCursors | Self::ManyArguments => ClusterVersion(4),
         }
     }
 
@@ -134,6 +136,7 @@ impl Feature {
         match self {
             Self::PendingRequestV2 => "multiplication or a statement with a value",
             Self::LongCommands => "a command on very many elements",
+            Self::ManyArguments => "a request with over 1048576 arguments",
             Self::ShortCursors => "a short cursor",
             Self::NodeEviction => "eviction among all keys of a node",
             Self::CheckedLexBounds => "a checked range of names",

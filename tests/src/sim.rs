@@ -24,6 +24,7 @@ pub mod getrandom;
 mod host;
 mod invariants;
 mod kernel;
+mod late_reader;
 mod links;
 mod movers;
 mod net;

@@ -7,16 +7,22 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker, ready};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 
 use super::{Direction, Queue, TRANSFER_BYTES_MAX};
 
 /// An empty buffer keeps this much memory.
 const KEPT_BYTES_MAX: usize = 4 << 10;
+
+/// Duration and interval of probes: writes to a socket that is not ready. They are short, because they never yield.
+const PROBE_TIME: Duration = Duration::from_millis(2);
+const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct Socket<T> {
     owner: T,
@@ -34,6 +40,8 @@ struct State {
     unsent: Vec<u8>,
     /// The first error of a batch. The kernel reports it only once.
     error: Option<ErrorKind>,
+    /// The start of the last probe.
+    probed_at: Instant,
     reader: Option<Waker>,
     writer: Option<Waker>,
     /// By [`Direction`]: the wakers for tokio.
@@ -55,6 +63,7 @@ impl<T: Send + Sync + 'static> BatchedStream<T> {
                 received: Vec::new(),
                 unsent: Vec::new(),
                 error: None,
+                probed_at: Instant::now(),
                 reader: None,
                 writer: None,
                 on_ready: [Direction::Receive, Direction::Send].map(waker),
@@ -109,7 +118,7 @@ impl State {
     fn poll_send(&mut self) -> Poll<()> {
         while !self.unsent.is_empty() {
             let cx = &mut Context::from_waker(&self.on_ready[Direction::Send as usize]);
-            match ready!(Pin::new(&mut self.stream).poll_write(cx, &self.unsent)) {
+            match ready!(poll_write(&mut self.stream, &mut self.probed_at, cx, &self.unsent)) {
                 Ok(0) => self.fail(&ErrorKind::WriteZero.into()),
                 Ok(count) => consume(&mut self.unsent, count),
                 Err(error) => self.fail(&error),
@@ -158,6 +167,28 @@ pub(super) fn receive_all<T>(
     on_received(&mut states.iter().map(|(owner, state)| (*owner, state.received.as_slice())));
 }
 
+/// Linux reports a full socket as ready only when a third of its buffer is free, which can take minutes. A probe finds less
+/// space, so a caller that polls again sees the progress of a slow client.
+fn poll_write(
+    stream: &mut TcpStream,
+    probed_at: &mut Instant,
+    cx: &mut Context<'_>,
+    bytes: &[u8],
+) -> Poll<io::Result<usize>> {
+    if let Poll::Ready(result) = Pin::new(&mut *stream).poll_write(cx, bytes) {
+        return Poll::Ready(result);
+    }
+    match probed_at.elapsed() {
+        elapsed if elapsed >= PROBE_INTERVAL => *probed_at = Instant::now(),
+        elapsed if elapsed >= PROBE_TIME => return Poll::Pending,
+        _ => {}
+    }
+    match SockRef::from(&*stream).send(bytes) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Poll::Pending,
+        result => Poll::Ready(result),
+    }
+}
+
 fn consume(buffer: &mut Vec<u8>, count: usize) {
     if count < buffer.len() {
         buffer.drain(..count);
@@ -199,7 +230,8 @@ impl<T> AsyncWrite for BatchedStream<T> {
         state.check_error()?;
         if state.unsent.len() + bytes.len() > TRANSFER_BYTES_MAX {
             ready!(state.poll_flush(cx))?;
-            return Pin::new(&mut state.stream).poll_write(cx, bytes);
+            let State { stream, probed_at, .. } = &mut *state;
+            return poll_write(stream, probed_at, cx, bytes);
         }
         state.unsent.extend_from_slice(bytes);
         self.0.enqueue(Direction::Send);

@@ -125,3 +125,24 @@ async fn closed_and_reset_connections_end_their_sessions() {
     let results = join_all(sessions).await;
     assert!(results.into_iter().step_by(2).all(|result| result.unwrap().is_ok()));
 }
+
+#[tokio::test]
+async fn a_writer_that_tries_again_sees_a_little_progress_of_its_client() {
+    let mut fixture = fixture().await;
+    let (mut client, mut server) = fixture.connect(0).await;
+    let (mut bytes, pause) = (vec![0; 400_000], std::time::Duration::from_millis(250));
+    while let Ok(written) = tokio::time::timeout(pause, server.write(&bytes)).await {
+        written.unwrap();
+    }
+    // One large read would make the kernel grow the client's buffer.
+    for piece in bytes.chunks_mut(8000) {
+        client.read_exact(piece).await.unwrap();
+        tokio::time::sleep(pause / 50).await;
+    }
+    for _ in 0..40 {
+        if tokio::time::timeout(pause, server.write(&bytes)).await.is_ok() {
+            return;
+        }
+    }
+    panic!("the socket still seems full");
+}

@@ -117,6 +117,10 @@ pub(crate) struct ClientStats {
     pub(crate) evicted_count: u64,
     /// Memory of all buffers.
     pub(crate) buffers_bytes: usize,
+    /// The most waiting requests of one client.
+    pub(crate) requests_bytes_max: usize,
+    /// The most unread replies of one client.
+    pub(crate) replies_bytes_max: usize,
 }
 
 impl AdminContext {

@@ -195,8 +195,8 @@ fn clients(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("any_key_clients", clients.any_key_count);
     lines.put("cluster_connections", 0);
     lines.put("maxclients", clients.count_max);
-    lines.put("client_recent_max_input_buffer", 0);
-    lines.put("client_recent_max_output_buffer", 0);
+    lines.put("client_recent_max_input_buffer", clients.requests_bytes_max);
+    lines.put("client_recent_max_output_buffer", clients.replies_bytes_max);
     lines.put("blocked_clients", clients.blocked_count);
     lines.put("tracking_clients", core.invalidation.tracking.stats().trackers_count);
     lines.put("pubsub_clients", clients.subscribed_count);

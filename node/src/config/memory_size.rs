@@ -30,6 +30,14 @@ impl FromStr for MemorySize {
     }
 }
 
+/// The memory that this process can allocate, also by its resource limits. `None` if the system does not say.
+pub(crate) fn process_bytes_max() -> Option<u64> {
+    let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
+    let soft_limit = |name| limits.split_once(name)?.1.split_whitespace().next()?.parse().ok();
+    let available = available_bytes(|path| fs::read_to_string(path).ok());
+    ["Max data size", "Max address space"].into_iter().filter_map(soft_limit).chain(available).min()
+}
+
 /// The lowest of the machine's memory and the limits of this process's cgroup and its ancestors. cgroups(7).
 fn available_bytes(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let info = read(Path::new("/proc/meminfo"))?;

@@ -269,9 +269,9 @@ impl Routing {
         }
     }
 
-    /// The cluster's limit for a value, without the lock of the cluster map.
-    pub(crate) fn value_bytes_max(&self) -> Option<usize> {
-        Some(self.current.load().cluster_map.as_ref()?.settings.value_bytes_max as usize)
+    /// Reads the cluster map of the current table, without a lock or a clone.
+    pub(crate) fn read_map<T>(&self, read: impl FnOnce(&ClusterMap) -> T) -> Option<T> {
+        self.current.load().cluster_map.as_deref().map(read)
     }
 
     /// Notifies of each new version.

@@ -170,6 +170,10 @@ pub(crate) fn reply_of(encoded: &[u8]) -> Option<Reply<'static>> {
 
 /// Decodes a reply of this node or a peer.
 pub(crate) fn decode_reply(encoded: &[u8]) -> Option<Value> {
-    let limits = ReplyLimits { bulk_bytes_max: usize::MAX, ..ReplyLimits::DEFAULT };
+    let limits = ReplyLimits {
+        bulk_bytes_max: usize::MAX,
+        values_count_max: encoded.len(),
+        ..ReplyLimits::DEFAULT
+    };
     Some(Value::decode(encoded, limits).ok()??.0)
 }

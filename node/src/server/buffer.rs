@@ -5,19 +5,24 @@
 //! that, all connections share one budget. When it is exhausted, the clients that have not read their replies
 //! for the longest time are closed. If there are none, the connection that needs more memory is rejected.
 
+mod byte_queue;
+mod queues;
+
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tracing::warn;
 
-use crate::server::clients::Client;
+pub(crate) use self::queues::{Queues, QueuesHandle};
+use self::queues::{Rank, WaitingClient};
 
 /// A larger buffer is freed once it is empty.
 pub(crate) const IDLE_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes that each connection may use outside the budget: three buffers that are kept while it is idle.
+/// Bytes that each connection may use outside the budget: three buffers that are kept between requests.
 pub(super) const FREE_BYTES: usize = 256 * 1024;
 
 /// The shared budget of all connections, in bytes: more than a dozen of the largest values at a time, and
@@ -31,33 +36,23 @@ const _: () = assert!(3 * IDLE_BYTES_MAX <= FREE_BYTES, "idle connections need n
 #[error("clients' requests and replies take too much memory on this node, try again later")]
 pub(crate) struct BudgetExceeded;
 
+impl From<BudgetExceeded> for io::Error {
+    fn from(_: BudgetExceeded) -> Self {
+        io::ErrorKind::OutOfMemory.into()
+    }
+}
+
 /// The shared budget. It counts the bytes beyond [`FREE_BYTES`] of each connection.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct BufferBudget {
+    bytes_max: usize,
     held_bytes: AtomicUsize,
-    stalled: Mutex<StalledClients>,
+    /// The clients that have queues.
+    waiting: Mutex<BTreeMap<Rank, WaitingClient>>,
     evicted_count: AtomicU64,
     /// Held during a prefault, whose memory is not counted.
     prefaulting: tokio::sync::Mutex<()>,
 }
-
-/// Clients that do not read their replies.
-#[derive(Debug, Default)]
-struct StalledClients {
-    /// In the order in which they began to wait.
-    clients: BTreeMap<u64, StalledClient>,
-    next_id: u64,
-}
-
-#[derive(Debug)]
-struct StalledClient {
-    client: Arc<Client>,
-    bytes: usize,
-    replies: UnreadReplies,
-}
-
-/// Unread replies. `None`: they were dropped to free memory for others.
-type UnreadReplies = Arc<Mutex<Option<Vec<u8>>>>;
 
 /// One connection's share of the budget; released on drop.
 #[derive(Debug)]
@@ -86,56 +81,21 @@ impl BudgetShare {
         self.bytes = bytes;
         Ok(())
     }
-
-    /// Takes the replies that the client does not read. Until the returned value is dropped, they may be
-    /// discarded to free memory for others. `held_bytes` is the memory of the client, including these
-    /// replies.
-    ///
-    /// # Errors
-    /// The budget is exhausted, and the replies are dropped.
-    pub(super) fn stall(
-        &mut self,
-        client: &Arc<Client>,
-        held_bytes: usize,
-        replies: Vec<u8>,
-    ) -> Result<StalledReplies, BudgetExceeded> {
-        let bytes = held_bytes.saturating_sub(FREE_BYTES).min(replies.capacity());
-        self.resize(held_bytes - bytes)?;
-        self.budget.reserve(bytes)?;
-        let replies = Arc::new(Mutex::new(Some(replies)));
-        let mut stalled = self.budget.stalled.lock();
-        let id = stalled.next_id;
-        stalled.next_id += 1;
-        let client = Arc::clone(client);
-        stalled.clients.insert(id, StalledClient { client, bytes, replies: Arc::clone(&replies) });
-        Ok(StalledReplies { budget: Arc::clone(&self.budget), id, replies })
-    }
-}
-
-/// A client that does not read its replies.
-#[derive(Debug)]
-pub(super) struct StalledReplies {
-    budget: Arc<BufferBudget>,
-    id: u64,
-    replies: UnreadReplies,
-}
-
-impl StalledReplies {
-    /// Calls a function with the replies, if they still exist.
-    pub(super) fn with_replies<T>(&self, read: impl FnOnce(&[u8]) -> T) -> Option<T> {
-        self.replies.lock().as_deref().map(read)
-    }
-}
-
-impl Drop for StalledReplies {
-    fn drop(&mut self) {
-        if let Some(stalled) = self.budget.stalled.lock().clients.remove(&self.id) {
-            self.budget.held_bytes.fetch_sub(stalled.bytes, Ordering::Relaxed);
-        }
-    }
 }
 
 impl BufferBudget {
+    /// The budget of a process that may use this much memory. Clients get at most half of it.
+    pub(crate) fn new(process_bytes_max: Option<u64>) -> Self {
+        let half = process_bytes_max.map_or(usize::MAX, |bytes| bytes as usize / 2);
+        Self {
+            bytes_max: half.min(SHARED_BYTES_MAX),
+            held_bytes: AtomicUsize::new(0),
+            waiting: Mutex::default(),
+            evicted_count: AtomicU64::new(0),
+            prefaulting: tokio::sync::Mutex::default(),
+        }
+    }
+
     /// Used bytes of the shared budget.
     pub(crate) fn held_bytes(&self) -> usize {
         self.held_bytes.load(Ordering::Relaxed)
@@ -153,26 +113,31 @@ impl BufferBudget {
     }
 
     fn reserve(&self, more: usize) -> Result<(), BudgetExceeded> {
-        let held_bytes = self.held_bytes.fetch_add(more, Ordering::Relaxed) + more;
-        if held_bytes <= SHARED_BYTES_MAX {
+        self.held_bytes.fetch_add(more, Ordering::Relaxed);
+        if self.evict_excess() {
             return Ok(());
         }
-        // The session of a closed client may be polled only after others have taken the same amount again, so
-        // its replies are dropped here.
-        let mut stalled = self.stalled.lock();
-        while self.held_bytes.load(Ordering::Relaxed) > SHARED_BYTES_MAX {
-            let Some((_, StalledClient { client, bytes, replies })) = stalled.clients.pop_first()
-            else {
-                self.held_bytes.fetch_sub(more, Ordering::Relaxed);
-                return Err(BudgetExceeded);
+        self.held_bytes.fetch_sub(more, Ordering::Relaxed);
+        Err(BudgetExceeded)
+    }
+
+    /// Closes clients with queues while the budget is exceeded. Returns false if that is not enough.
+    fn evict_excess(&self) -> bool {
+        while self.held_bytes() > self.bytes_max {
+            let mut waiting = self.waiting.lock();
+            let Some(first) = waiting.first_entry().filter(|it| !it.key().is_exempt) else {
+                return false;
             };
-            warn!(client = %client.addr, bytes, "client closed: other clients need the memory of its replies");
-            drop(replies.lock().take());
+            let WaitingClient { client, bytes, .. } = first.remove();
+            warn!(
+                client = %client.addr, bytes, limit = self.bytes_max,
+                "client closed: unread replies and waiting requests exceed the memory for all clients"
+            );
             self.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
             self.evicted_count.fetch_add(1, Ordering::Relaxed);
             client.killed.cancel();
         }
-        Ok(())
+        true
     }
 }
 
@@ -191,6 +156,7 @@ pub(super) fn grown_capacity(capacity: usize, length: usize, more: usize) -> usi
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
+    use std::time::Duration;
 
     use scatterhoard_ring::NodeId;
     use tokio_util::sync::CancellationToken;
@@ -203,7 +169,7 @@ mod tests {
 
     #[test]
     fn only_bytes_beyond_the_free_amount_use_the_budget() {
-        let budget = Arc::new(BufferBudget::default());
+        let budget = Arc::new(BufferBudget::new(None));
         let mut share = BudgetShare::new(&budget);
         share.resize(FREE_BYTES).unwrap();
         assert_eq!(budget.held_bytes.load(Ordering::Relaxed), 0);
@@ -218,7 +184,7 @@ mod tests {
     #[test]
     fn an_exhausted_budget_rejects_only_large_buffers() {
         const LARGE: usize = FREE_BYTES + SHARED_BYTES_MAX / 16;
-        let budget = Arc::new(BufferBudget::default());
+        let budget = Arc::new(BufferBudget::new(None));
         let mut shares: Vec<_> = (0..16).map(|_| BudgetShare::new(&budget)).collect();
         assert!(shares.iter_mut().all(|share| share.resize(LARGE).is_ok()));
         let mut new_share = BudgetShare::new(&budget);
@@ -231,36 +197,31 @@ mod tests {
 
     #[test]
     fn clients_with_the_oldest_unread_replies_are_closed_first() {
-        const HALF: usize = SHARED_BYTES_MAX / 2;
-        let clients = Clients::new(NodeId::new(1), 10, CancellationToken::new());
+        let registry = Clients::new(NodeId::new(1), 10, CancellationToken::new());
         let addr = SocketAddr::from(([127, 0, 0, 1], 1));
-        let [first, second] =
-            [0; 2].map(|_| clients.admit(addr, addr, Origin::Cluster, false).unwrap());
-        let budget = &clients.buffers;
-        let mut shares = [0; 4].map(|_| BudgetShare::new(budget));
-        let [one, two, reader, writer] = &mut shares;
-        let stall = |share: &mut BudgetShare, client| {
-            share.stall(client, FREE_BYTES + HALF, Vec::with_capacity(HALF)).unwrap()
-        };
-        let (old, read) = (stall(one, &first), stall(two, &second));
-        drop(read);
-        let new = stall(two, &second);
-        assert_eq!(reader.resize(FREE_BYTES + HALF), Ok(()));
-        assert_eq!((old.with_replies(<[u8]>::len), new.with_replies(<[u8]>::len)), (None, Some(0)));
-        assert!(first.killed.is_cancelled() && !second.killed.is_cancelled());
-        assert_eq!(writer.resize(FREE_BYTES + 1), Ok(()));
-        assert!(second.killed.is_cancelled());
-        assert_eq!(
-            writer.resize(FREE_BYTES + HALF + 1),
-            Err(BudgetExceeded),
-            "no other client can be closed"
-        );
-        assert_eq!(writer.resize(FREE_BYTES + HALF), Ok(()));
-        assert_eq!(budget.evicted_count(), 2);
+        let clients = [0; 4].map(|_| registry.admit(addr, addr, Origin::Cluster, false).unwrap());
+        let killed = || clients.each_ref().map(|it| it.killed.is_cancelled());
+        let budget = Arc::new(BufferBudget::new(Some(6 * MIB as u64)));
+        let mut handles = clients.each_ref().map(|it| QueuesHandle::new(&budget, it));
+        let [small, reading, old, new] = &mut handles;
+        small.update(|it| it.replies.push(vec![0; FREE_BYTES])).unwrap();
+        for handle in [&mut *reading, &mut *old, &mut *new] {
+            handle.update(|it| it.replies.push(vec![0; FREE_BYTES + MIB])).unwrap();
+        }
+        reading.update(|it| it.read_at += Duration::from_hours(1)).unwrap();
 
-        drop((old, new));
-        drop(shares);
-        assert_eq!(budget.held_bytes.load(Ordering::Relaxed), 0);
+        let mut share = BudgetShare::new(&budget);
+        assert_eq!(share.resize(FREE_BYTES + MIB), Ok(()));
+        assert_eq!(killed(), [false, false, true, false]);
+        assert_eq!(old.update(|_| ()), Err(BudgetExceeded));
+        new.update(|it| it.requests.push(vec![0])).unwrap();
+        assert_eq!(killed(), [false, false, true, true], "a sender does not displace a reader");
+        assert_eq!(share.resize(FREE_BYTES + 3 * MIB + 1), Err(BudgetExceeded));
+        assert_eq!(killed(), [false, true, true, true]);
+        assert_eq!(budget.evicted_count(), 3);
+
+        drop((handles, share));
+        assert_eq!(budget.held_bytes(), 0);
     }
 
     #[test]

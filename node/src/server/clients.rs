@@ -8,6 +8,7 @@ mod description;
 pub(super) mod fan_out;
 pub(crate) mod ids;
 pub(crate) mod login;
+mod memory;
 pub(crate) mod message;
 pub(crate) mod monitoring;
 pub(crate) mod push_turns;
@@ -33,12 +34,14 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::login::Login;
+use self::memory::ClientMemory;
 use self::push_turns::PushTurns;
 use crate::admin::context::{ClientRegistry, ClientStats};
+use crate::config::process_bytes_max;
 use crate::invalidation::tracking::{Outbox, TrackingClient};
 use crate::origin::Origin;
 use crate::pubsub::{Monitors, Scope, Subscriber};
-use crate::server::buffer::BufferBudget;
+use crate::server::buffer::{BufferBudget, FREE_BYTES};
 use crate::stats::Stats;
 
 /// The maximum number of clients is reached. The new client was not added.
@@ -95,6 +98,7 @@ pub(crate) struct Client {
     /// Cancelled to close the session immediately.
     pub(crate) killed: CancellationToken,
     pub(crate) login: Login,
+    pub(crate) memory: ClientMemory,
     details: Mutex<ClientInfo>,
     /// Number of the current or last command, as returned by [`Stats::number`]; [`NO_COMMAND`] before the
     /// first.
@@ -162,7 +166,7 @@ impl Clients {
             rejected: AtomicU64::new(0),
             pause: watch::Sender::new(None),
             paused: AtomicBool::new(false),
-            buffers: Arc::default(),
+            buffers: Arc::new(BufferBudget::new(process_bytes_max())),
             http_log_limiter: LogLimiter::default(),
             monitors: Monitors::default(),
             push_turns: PushTurns::default(),
@@ -206,6 +210,7 @@ impl Clients {
             subscriber: Arc::new(Subscriber::new(id, scope_of(origin), killed.clone())),
             killed,
             login: Login::default(),
+            memory: ClientMemory::default(),
             details: Mutex::default(),
             last_command: AtomicU16::new(NO_COMMAND),
             last_active_ms: AtomicU64::new(0),
@@ -340,6 +345,8 @@ impl ClientRegistry for Clients {
     fn stats(&self) -> ClientStats {
         let clients = self.all();
         let count_if = |is: fn(&Client) -> bool| clients.iter().filter(|client| is(client)).count();
+        let memories = || clients.iter().map(|client| &client.memory);
+        let exempt_bytes: usize = memories().map(|it| it.total_bytes().min(FREE_BYTES)).sum();
         ClientStats {
             count: clients.len(),
             any_key_count: count_if(|client| client.origin == Origin::AnyKey),
@@ -349,7 +356,9 @@ impl ClientRegistry for Clients {
             admitted_count: self.admitted.load(Ordering::Relaxed),
             rejected_count: self.rejected.load(Ordering::Relaxed),
             evicted_count: self.buffers.evicted_count(),
-            buffers_bytes: self.buffers.held_bytes(),
+            buffers_bytes: self.buffers.held_bytes() + exempt_bytes,
+            requests_bytes_max: memories().map(ClientMemory::requests_bytes).max().unwrap_or(0),
+            replies_bytes_max: memories().map(ClientMemory::replies_bytes).max().unwrap_or(0),
         }
     }
 

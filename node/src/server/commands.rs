@@ -57,15 +57,13 @@ use crate::origin::Origin;
 use crate::server::clients::Client;
 use crate::server::context::ServerContext;
 use crate::server::request::RequestContext;
+use crate::server::request_limits::{first_limits, limits_of};
 use crate::stats::ErrorCode;
 use crate::users::Context;
 
 /// Maximum number of different commands that are counted separately in a batch. A batch with more is counted
 /// in parts.
 const RUNS_COUNT_MAX: usize = 16;
-
-/// Maximum size of a request in addition to its value.
-const REQUEST_EXTRA_BYTES: usize = 8 << 20;
 
 /// State of a connection after a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,8 +79,8 @@ pub(super) struct ConnectionState {
     /// The port that the connection behaves like: see [`Origin::in_database`].
     origin: Origin,
     protocol: Protocol,
-    /// Maximum size of a value, read once for each batch.
-    value_bytes_max: usize,
+    /// The limits after authentication, read once for each batch.
+    limits: Limits,
     authenticated: bool,
     /// The client has sent a wrong password.
     has_failed_auth: bool,
@@ -137,14 +135,14 @@ enum SuppressedReplies {
 
 impl ConnectionState {
     pub(super) fn new(core: Arc<ServerContext>, client: Arc<Client>, origin: Origin) -> Self {
-        let value_bytes_max = core.shared.value_bytes_max();
+        let limits = first_limits(core.shared.value_bytes_max());
         let near = client::uses_near_cache(&core, origin);
         let mut state = Self {
             core,
             client,
             origin,
             protocol: Protocol::Resp2,
-            value_bytes_max,
+            limits,
             authenticated: false,
             has_failed_auth: false,
             suppressed: SuppressedReplies::None,
@@ -176,11 +174,7 @@ impl ConnectionState {
         } else {
             AuthState::Unauthenticated
         };
-        // Peers accept messages that are 16 MiB larger than a value. A client's request has to fit into one,
-        // together with the earlier commands of its batch, whether it is forwarded or replicated.
-        let bulk_bytes_max = self.value_bytes_max;
-        let request_bytes_max = bulk_bytes_max.saturating_add(REQUEST_EXTRA_BYTES);
-        Limits { bulk_bytes_max, request_bytes_max, auth_state, ..Limits::DEFAULT }
+        Limits { auth_state, ..self.limits }
     }
 
     /// The protocol version of the connection.
@@ -207,8 +201,7 @@ impl ConnectionState {
     /// Starts a batch, after these bytes were read. Returns the current time.
     pub(super) fn begin_batch(&mut self, bytes: usize) -> Instant {
         self.began = Instant::now();
-        self.value_bytes_max =
-            self.core.partitions.routing.value_bytes_max().unwrap_or(self.value_bytes_max);
+        self.limits = self.core.partitions.routing.read_map(limits_of).unwrap_or(self.limits);
         self.client.record_received(bytes, self.began);
         self.core.shared.stats.count_bytes_in(bytes as u64);
         self.began

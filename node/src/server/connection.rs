@@ -4,3 +4,4 @@ pub(crate) mod internal;
 pub(crate) mod listener;
 pub(crate) mod sentinel;
 pub(crate) mod session;
+mod socket;

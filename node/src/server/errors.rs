@@ -39,6 +39,8 @@ pub(crate) enum ErrorReply {
     ScanOutdated,
     /// The reply would exceed the memory limit for replies. No effect.
     ReplyTooBig,
+    /// The write would not fit into a log entry. No effect.
+    WriteTooBig,
     /// The requests and replies of all clients together have reached their limit. No effect.
     NoClientMemory,
     /// Unknown outcome: the write may be applied, now or later. The only error that no client retries
@@ -71,6 +73,7 @@ impl ErrorReply {
             | Self::NeedsUpgrade(_)
             | Self::ScanOutdated
             | Self::ReplyTooBig
+            | Self::WriteTooBig
             | Self::NoClientMemory => ErrorKind::Other,
         })
     }
@@ -121,6 +124,12 @@ pub(crate) fn put_error_reply(out: &mut Encoder<'_>, error: &ErrorReply) {
         }
         ErrorReply::ReplyTooBig => {
             out.error("ERR", "the reply would be too large, request less data at once");
+        }
+        ErrorReply::WriteTooBig => {
+            out.error(
+                "ERR",
+                "the write exceeds --max-value plus 8 MiB in the log, send it in parts",
+            );
         }
         ErrorReply::NoClientMemory => out.error("ERR", BudgetExceeded),
         ErrorReply::InDoubt => {

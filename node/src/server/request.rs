@@ -95,6 +95,7 @@ pub(crate) fn reads_partition(command: &Command<'_>) -> bool {
 pub(crate) fn decoder() -> Decoder {
     Decoder::new(Limits {
         bulk_bytes_max: usize::MAX,
+        args_count_max: usize::MAX,
         request_bytes_max: usize::MAX,
         ..Limits::DEFAULT
     })

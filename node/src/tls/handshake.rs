@@ -12,8 +12,7 @@ use std::time::Duration;
 
 use rustls::server::Acceptor;
 use rustls::{AlertDescription as Alert, CertificateError, Error, ServerConfig};
-use scatterhoard_cluster::BoxStream;
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::AsyncBufReadExt;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
@@ -21,6 +20,8 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
+
+use super::ReadAhead;
 
 /// Time of a client for each of its steps: the first byte, the hello, and the rest.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,8 +31,6 @@ const THREADS_MAX: usize = 4;
 
 /// Queued signatures of a thread: enough to keep it busy during a turn of the event loop.
 const TURNS_PER_THREAD: usize = 16;
-
-type Transport = BufReader<BoxStream>;
 
 /// The threads for handshakes. They end when it is dropped.
 pub(super) struct Handshaker {
@@ -55,9 +54,9 @@ impl Handshaker {
     /// Completes a handshake. Dropping the future closes the connection.
     pub(super) async fn accept(
         &self,
-        stream: Transport,
+        stream: ReadAhead,
         config: Arc<ServerConfig>,
-    ) -> io::Result<Box<TlsStream<Transport>>> {
+    ) -> io::Result<Box<TlsStream<ReadAhead>>> {
         let mut hello =
             timeout(TIMEOUT, LazyConfigAcceptor::new(Acceptor::default(), stream)).await??;
         let turn = tokio::select! {

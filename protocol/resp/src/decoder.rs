@@ -30,6 +30,8 @@ pub struct Decoder {
     ranges: Vec<ArgRange>,
     /// The arguments of a quoted inline command, without quotes and escapes.
     unquoted: Vec<u8>,
+    /// The number in a header that has caused an error.
+    rejected_length: Option<i64>,
     #[cfg(test)]
     bytes_examined: usize,
 }
@@ -156,6 +158,7 @@ impl Decoder {
             bulk_bytes: None,
             ranges: Vec::new(),
             unquoted: Vec::new(),
+            rejected_length: None,
             #[cfg(test)]
             bytes_examined: 0,
         }
@@ -205,6 +208,28 @@ impl Decoder {
         }
     }
 
+    /// After an error about a length: the announced number of bytes or arguments, if it was valid but above a limit.
+    #[must_use]
+    pub fn rejected_length(&self) -> Option<usize> {
+        usize::try_from(self.rejected_length?).ok()
+    }
+
+    /// The size of its allocations.
+    #[must_use]
+    #[inline]
+    pub fn held_bytes(&self) -> usize {
+        self.ranges.capacity() * size_of::<ArgRange>() + self.unquoted.capacity()
+    }
+
+    /// Frees the memory that an incomplete command does not need.
+    pub fn shrink_to_fit(&mut self) {
+        if self.args_left == 0 {
+            self.ranges.clear();
+        }
+        self.ranges.shrink_to_fit();
+        self.unquoted = Vec::new();
+    }
+
     fn clear_args(&mut self) {
         self.ranges.clear();
         if self.ranges.capacity() > Self::SCRATCH_KEPT_MAX {
@@ -221,7 +246,8 @@ impl Decoder {
             match self.header(bytes, ProtocolError::TooBigMultibulkHeader)? {
                 Header::Partial => return Ok(Progress::Incomplete { bytes: 1 }),
                 Header::Complete { number, bytes } => {
-                    let count = self.args_count(number)?;
+                    let count =
+                        self.args_count(number).inspect_err(|_| self.rejected_length = number)?;
                     if count == 0 {
                         return Ok(Progress::Empty { bytes });
                     }
@@ -265,7 +291,7 @@ impl Decoder {
         if line[0] != b'$' {
             return Err(ProtocolError::ExpectedBulk { got: line[0] });
         }
-        let bulk_bytes = self.bulk_bytes(number)?;
+        let bulk_bytes = self.bulk_bytes(number).inspect_err(|_| self.rejected_length = number)?;
         let next = self.position + bytes + bulk_bytes + Self::LINE_END_BYTES;
         if next > self.limits.request_bytes_max {
             return Err(ProtocolError::TooBigRequest);

@@ -315,7 +315,7 @@ impl Listener for SimListener {
         async move {
             let off = || io::Error::other("the machine is off");
             let (socket, from) = self.incoming.recv().await.ok_or_else(off)?;
-            Ok((Box::new(socket) as BoxStream, from))
+            Ok((super::late_reader::accepted(socket, from), from))
         }
         .boxed()
     }

@@ -44,6 +44,15 @@ impl RedisConnection {
         Ok(replies)
     }
 
+    /// Sends commands as a [late reader](super::late_reader::send).
+    pub(super) async fn send_unread(
+        &mut self,
+        commands: &[u8],
+        free_bytes: usize,
+    ) -> io::Result<bool> {
+        super::late_reader::send(&mut self.stream, commands, free_bytes).await
+    }
+
     /// Removes and returns the stored push messages.
     pub(super) fn pushed(&mut self) -> impl Iterator<Item = Vec<Value>> {
         self.pushed.drain(..)

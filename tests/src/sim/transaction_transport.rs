@@ -23,6 +23,22 @@ impl SimTransport {
         let addr = |node| SocketAddr::new(cluster.ip_of(node), port.number());
         Self { addrs: (1..=cluster.nodes_count()).map(addr).collect(), connection: None }
     }
+
+    /// As [`Transport::exchange`], by a [late reader](super::late_reader::send). Also returns the result of that.
+    pub(super) async fn exchange_late(
+        &mut self,
+        commands: &[Command],
+        free_bytes: usize,
+    ) -> Option<(Vec<Reply>, bool)> {
+        let bytes: Vec<u8> = commands.iter().flat_map(|words| encode_command(words)).collect();
+        let connection = self.connection.as_mut()?;
+        let exchange = async {
+            let has_waited = connection.send_unread(&bytes, free_bytes).await.ok()?;
+            let replies = connection.exchange(&[], commands.len()).await.ok()?;
+            Some((replies.into_iter().map(convert).collect(), has_waited))
+        };
+        timeout(TIMEOUT, exchange).await.ok()?
+    }
 }
 
 impl Transport for SimTransport {

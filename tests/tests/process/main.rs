@@ -41,6 +41,8 @@ mod import;
 #[cfg(feature = "full")]
 mod introspection;
 #[cfg(feature = "full")]
+mod late_readers;
+#[cfg(feature = "full")]
 mod leaving;
 #[cfg(feature = "full")]
 mod levels;

@@ -129,6 +129,14 @@ fn a_client_that_also_supports_p_384_is_not_asked_for_it() {
 }
 
 #[test]
+fn a_pipeline_that_is_sent_before_any_read_gets_all_replies() {
+    let authority = Authority::new();
+    let cluster = single_node(&authority, &[]);
+    let mut stream = connect(cluster.ports(0).any_key(), &authority.ca());
+    super::late_readers::check_long_pipeline(stream.get_mut());
+}
+
+#[test]
 fn a_slow_reader_gets_the_end_of_large_replies() {
     let authority = Authority::new();
     let cluster = single_node(&authority, &[]);

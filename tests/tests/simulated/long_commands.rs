@@ -1,6 +1,7 @@
 //! Commands on large collections, in simulated time: they run beside the event loop, and take as long as they need.
 
 mod catalog;
+mod many_arguments;
 mod many_keys;
 
 use std::time::Duration;

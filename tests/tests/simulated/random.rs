@@ -116,6 +116,7 @@ const PLANNED: &[&str] = &[
     "pipelines done in strict order",
     "pipelines done with WAIT",
     "pipelines done with MSET",
+    "pipelines received behind unread replies",
     "pipelines with a command in doubt",
     "pipelines with OOM",
 ];
@@ -129,7 +130,7 @@ const FIRST_SEEDS_COUNT: u64 = 12;
 
 /// Events that occur in these runs. The list must not depend on the exact course of a run, which changes with the
 /// server.
-const IN_FIRST_SEEDS: [&str; 33] = [
+const IN_FIRST_SEEDS: [&str; 34] = [
     // The schedules have them, and they have no precondition.
     "Isolate",
     "Split",
@@ -154,6 +155,7 @@ const IN_FIRST_SEEDS: [&str; 33] = [
     "pipelines done on the AnyKey port",
     "pipelines done with WAIT",
     "pipelines done with MSET",
+    "pipelines received behind unread replies",
     "partitions split off",
     "partitions merged",
     "JoinWhileSplit",

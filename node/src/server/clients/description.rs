@@ -54,13 +54,16 @@ impl Client {
         let age = now.saturating_duration_since(self.connected).as_secs();
         let tracker = self.tracker.lock().clone();
         let redirect = tracker.as_ref().map_or(-1, |tracker| tracker.redirect_id());
-        let (flags, omem) = (self.flags(tracker.as_deref()), self.subscriber.output_bytes());
+        let flags = self.flags(tracker.as_deref());
+        let qbuf = self.memory.requests_bytes();
+        let omem = self.memory.replies_bytes() + self.subscriber.queued_bytes();
+        let total = self.memory.total_bytes() + self.subscriber.queued_bytes();
         let [sub, psub, ssub] = TopicKind::ALL.map(|kind| self.subscriber.count(kind));
         let user = String::from_utf8_lossy(&self.login.user().name).into_owned();
         format!(
             "id={} addr={} laddr={} fd=-1 name={name} age={age} idle={} flags={flags} db={database} sub={sub} \
-             psub={psub} ssub={ssub} multi={multi} watch={watch} qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
-             obl=0 oll=0 omem={omem} tot-mem=0 events=r cmd={command} user={user} redir={redirect} resp={} \
+             psub={psub} ssub={ssub} multi={multi} watch={watch} qbuf={qbuf} qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
+             obl=0 oll=0 omem={omem} tot-mem={total} events=r cmd={command} user={user} redir={redirect} resp={} \
              lib-name={library} lib-ver={library_version} tot-net-in={} tot-net-out={} tot-cmds={}",
             self.id,
             self.address_text(self.addr),

@@ -19,11 +19,11 @@ use crate::server::execute::evaluation::check_keyspace_command;
 use crate::server::execute::job_request::{Body, JobRequest, WatchedKey};
 use crate::server::execute::script_user::ScriptUser;
 
-/// Maximum number of words in a transaction, with room for those that are added when it is forwarded.
-const WORDS_COUNT_MAX: usize = Limits::DEFAULT.args_count_max - 4096;
+/// Room for the words that are added to a transaction when it is forwarded.
+const ADDED_WORDS_COUNT_MAX: usize = 4096;
 
 const TOO_LARGE: CommandError = CommandError::Unsupported(
-    "the transaction is too large; send its commands in several transactions",
+    "the transaction is too large for one request (--max-value plus 8 MiB); send its commands in several transactions",
 );
 
 const TWO_DATABASES: CommandError = CommandError::Unsupported(
@@ -84,20 +84,20 @@ impl Transaction {
         self.held_bytes
     }
 
-    /// Adds a key with its token from the leader. `bytes_max` limits the whole transaction.
+    /// Adds a key with its token from the leader. The limits of a request apply to the whole transaction.
     pub(crate) fn watch(
         &mut self,
         database: Database,
         (key, token): (&[u8], &[u8]),
-        bytes_max: usize,
+        limits: Limits,
     ) -> Result<(), CommandError> {
-        self.check_size(bytes_max)?;
+        self.check_size(limits)?;
         self.use_database(database)?;
         let watched = WatchedKey::new(key, token);
         self.count_words([key.len(), token.len()].into_iter());
         self.held_bytes += watched.held_bytes();
         self.watched.push(watched);
-        self.check_size(bytes_max)
+        self.check_size(limits)
     }
 
     /// Adds a command. Invalid arguments are reported by `EXEC`.
@@ -105,7 +105,7 @@ impl Transaction {
         &mut self,
         database: Database,
         owned: OwnedCommand,
-        bytes_max: usize,
+        limits: Limits,
     ) -> Result<(), CommandError> {
         if self.is_aborted {
             return Ok(());
@@ -125,7 +125,7 @@ impl Transaction {
             }
         }
         self.commands_count += 1;
-        self.check_size(bytes_max)
+        self.check_size(limits)
     }
 
     fn admit(
@@ -210,8 +210,9 @@ impl Transaction {
         }
     }
 
-    fn check_size(&self, bytes_max: usize) -> Result<(), CommandError> {
-        let fits = self.request_bytes <= bytes_max && self.words_count <= WORDS_COUNT_MAX;
+    fn check_size(&self, limits: Limits) -> Result<(), CommandError> {
+        let fits = self.request_bytes <= limits.request_bytes_max
+            && self.words_count + ADDED_WORDS_COUNT_MAX <= limits.args_count_max;
         if fits { Ok(()) } else { Err(TOO_LARGE) }
     }
 

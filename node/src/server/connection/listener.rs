@@ -27,8 +27,8 @@ use crate::tls::{Connection, close_with};
 const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
 const TLS_REQUIRED: &[u8] = b"-ERR this port requires TLS: use rediss:// or redis-cli --tls\r\n";
 
-/// Maximum number of rejected clients that wait for a handshake. They use descriptors beyond the limit of clients.
-const TLS_REJECTIONS_MAX: usize = 16;
+/// Maximum number of rejected clients that wait for a handshake or still send. They use descriptors beyond the limit of clients.
+const REJECTIONS_MAX: usize = 16;
 
 /// Time for sending the error to a rejected client.
 const REJECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -74,7 +74,7 @@ impl Acceptor {
             core: Arc::clone(core),
             batchers: core.shared.runtimes.iter().cloned().map(start).collect(),
             handshaking: Mutex::default(),
-            rejections: ConnectionLimit::new(TLS_REJECTIONS_MAX),
+            rejections: ConnectionLimit::new(REJECTIONS_MAX),
             plain_log_limiter: LogLimiter::default(),
         })
     }
@@ -180,12 +180,16 @@ impl Acceptor {
         let _ignored = tokio::time::timeout(REJECT_TIMEOUT, async {
             if !self.offers_tls(&port) {
                 stream.write_all(TOO_MANY_CLIENTS).await?;
-                return stream.shutdown().await;
+                stream.shutdown().await?;
             }
             let admission = self.rejections.admit(addr.ip());
             let rejection = async {
-                close_with(tls.accept(stream, addr).await?.stream, TOO_MANY_CLIENTS).await;
-                Ok(())
+                if self.offers_tls(&port) {
+                    close_with(tls.accept(stream, addr).await?.stream, TOO_MANY_CLIENTS).await;
+                } else {
+                    close_with(stream, &[]).await;
+                }
+                io::Result::Ok(())
             };
             tokio::select! {
                 biased;

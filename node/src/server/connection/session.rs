@@ -3,28 +3,27 @@
 mod atomic;
 mod blocking;
 mod disk_wait;
+mod input;
+mod output;
 mod recheck;
 mod sync;
 mod transactions;
 mod waits;
 
-use std::future::poll_fn;
-use std::io::ErrorKind;
 use std::ops::Range;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use scatterhoard_cluster::{BoxStream, PREFAULT_BYTES_MIN, RarelyReady};
+use scatterhoard_cluster::{BoxStream, RarelyReady};
 use scatterhoard_command::{Command, CommandError, CommandSpec, LeaseCommand, resolve};
-use scatterhoard_resp::{Args, Decoded, Decoder, Encoder};
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use scatterhoard_resp::{Args, AuthState, Decoded, Encoder};
 use tokio::time::Instant;
 use tracing::warn;
 
-use crate::server::buffer::{self, BudgetShare, IDLE_BYTES_MAX};
+use self::input::Input;
+use super::socket::{self, ClientSocket, READ_BYTES, Until};
+use crate::server::buffer::{BudgetExceeded, BudgetShare};
 use crate::server::clients::Client;
 use crate::server::commands::{ConnectionState, NextAction};
 use crate::server::commands::{copy, wait};
@@ -32,21 +31,11 @@ use crate::server::context::ServerContext;
 use crate::server::dispatch::batch::{Batch, Queued};
 use crate::server::execute::job_request::Request;
 use crate::server::request::RequestContext;
-
-/// Bytes read at once. Pipelines of small commands fill it; larger values grow the buffer in steps.
-const READ_BYTES: usize = 16 * 1024;
-
-/// A session executes its commands when this many bytes have arrived, even if more are ready.
-const PIPELINE_BYTES_MAX: usize = 112 * 1024;
-
-/// Maximum growth of a buffer before the data arrives. A client can announce any length.
-const READ_BYTES_MAX: usize = 1 << 20;
+use crate::server::request_limits::explain;
+use crate::tls::close_with;
 
 /// Replies are sent at this size even if the pipeline continues: a short request can have a long reply.
 const OUT_BYTES_MAX: usize = 1 << 20;
-
-/// Timeout for a client that does not read its replies.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves a client until it disconnects, violates the protocol, or is killed. `user` is the name in its certificate.
 pub(crate) async fn serve(
@@ -63,22 +52,49 @@ pub(crate) async fn serve(
         out: Vec::new(),
         share: BudgetShare::new(&core.clients.buffers),
         input_bytes: 0,
-        read_ahead: Vec::new(),
-        stream,
+        socket: ClientSocket::new(stream, &core.clients.buffers, &client),
     };
     let killed = pin!(client.killed.cancelled());
-    tokio::select! {
+    let end = tokio::select! {
         biased;
-        () = RarelyReady::new(killed) => {}
-        () = session.run(user) => {}
-    }
+        () = RarelyReady::new(killed) => End::Closed,
+        end = session.run(user) => end,
+    };
+    let auth_state = session.control.limits().auth_state;
     session.control.close();
+    // Only the socket waits: other clients may need the memory of this one.
+    let mut stream = session.into_stream();
+    if end == End::Refused {
+        let linger = async {
+            match auth_state {
+                AuthState::Authenticated => socket::discard(&mut stream).await,
+                AuthState::Unauthenticated => close_with(stream, &[]).await,
+            }
+        };
+        Box::pin(client.killed.run_until_cancelled(linger)).await;
+    }
     core.clients.remove(client.id);
     if client.killed.is_cancelled() {
-        // Only the socket waits: other clients may need the memory of this one.
-        let _stream = session.into_stream();
         core.clients.push_turns.wait().await;
     }
+}
+
+/// The end of a session.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    Closed,
+    /// The last reply is a fatal error, and the client may still be sending.
+    Refused,
+}
+
+/// The reason why a session stops serving its request buffer.
+enum Stop {
+    Incomplete {
+        needed_bytes: usize,
+    },
+    /// The buffer has to shrink before its last command.
+    Oversized,
+    End(End),
 }
 
 struct Session {
@@ -89,124 +105,65 @@ struct Session {
     share: BudgetShare,
     /// Capacity of the request buffer.
     input_bytes: usize,
-    /// Requests that have arrived during a blocking command. They follow those in the request buffer.
-    read_ahead: Vec<u8>,
-    stream: BoxStream,
+    socket: ClientSocket,
 }
 
 impl Session {
-    async fn run(&mut self, user: Option<Vec<u8>>) {
+    async fn run(&mut self, user: Option<Vec<u8>>) -> End {
         if let Some(name) = user
             && !Box::pin(self.control.log_in_by_certificate(&name)).await
         {
-            return;
+            return End::Closed;
         }
-        let mut decoder = Decoder::new(self.control.limits());
-        let (mut buffer, mut read_at) = (Vec::new(), None);
+        let Ok(end) = self.serve_requests().await else { return End::Closed };
+        self.input_bytes = 0;
+        if self.flush().await.is_ok() {
+            self.close().await;
+        }
+        end
+    }
+
+    /// Leaves the last replies in the buffer.
+    async fn serve_requests(&mut self) -> std::io::Result<End> {
+        let mut input = Input::new(self.control.limits());
+        let mut read_at = None;
         loop {
             // Messages that were published before a command arrived precede its reply.
             if self.control.client().subscriber.queued_bytes() > 0 {
                 read_at = None;
-                if self.flush().await.is_err() {
-                    return;
-                }
+                self.flush().await?;
             }
             let now = read_at.take().unwrap_or_else(Instant::now);
-            let (consumed, needed, next) = self.serve_buffered(&mut decoder, &buffer, now).await;
+            let (consumed, stop) = self.serve_buffered(&mut input, now).await;
             self.control.end_batch(0);
-            self.control.log_slow_commands(&buffer);
-            buffer.drain(..consumed);
-            if self.flush().await.is_err() {
-                return;
-            }
-            if next == NextAction::Close {
-                return self.close().await;
-            }
-            if buffer.is_empty() && buffer.capacity() > IDLE_BYTES_MAX {
-                buffer = Vec::new();
-            }
-            // A client can announce any length, so the announcement alone must not allocate memory.
-            let more = needed.clamp(READ_BYTES, READ_BYTES_MAX).max(self.read_ahead.len());
-            if !self.make_room(&mut buffer, more).await {
-                return;
-            }
-            if !self.read_ahead.is_empty() {
-                buffer.extend(std::mem::take(&mut self.read_ahead));
-                continue;
-            }
-            self.control.begin_wait();
-            loop {
-                let read = tokio::select! {
-                    biased;
-                    read = self.stream.read_buf(&mut buffer) => read,
-                    () = self.control.wait_for_pushes() => {
-                        self.control.core().clients.push_turns.wait().await;
-                        if self.flush().await.is_err() {
-                            return;
-                        }
-                        continue;
+            self.control.log_slow_commands(&input.buffer);
+            input.buffer.drain(..consumed);
+            match stop {
+                Stop::Incomplete { needed_bytes } => {
+                    self.flush_until(Until::MayExecute).await?;
+                    if let Err(error) = self.make_room(&mut input, needed_bytes).await {
+                        self.put_fatal(&error);
+                        return Ok(End::Refused);
                     }
-                };
-                // With TLS, a client that only closes its side causes an error.
-                let Ok(count @ 1..) = read else { return self.close().await };
-                let more = if count < READ_BYTES { 0 } else { self.read_arrived(&mut buffer) };
-                read_at = Some(self.control.begin_batch(count + more));
-                break;
+                    read_at = self.receive(&mut input).await;
+                    if read_at.is_none() {
+                        return Ok(End::Closed);
+                    }
+                }
+                Stop::Oversized => self.shrink_input(&mut input),
+                Stop::End(end) => return Ok(end),
             }
         }
-    }
-
-    /// Reads the rest of a long pipeline as far as it has arrived, so that it joins the same round. Returns its length.
-    fn read_arrived(&mut self, buffer: &mut Vec<u8>) -> usize {
-        let before = buffer.len();
-        while buffer.len() < PIPELINE_BYTES_MAX {
-            buffer.reserve(READ_BYTES);
-            let Some(Ok(1..)) = self.stream.read_buf(buffer).now_or_never() else { break };
-        }
-        self.input_bytes = buffer.capacity();
-        buffer.len() - before
     }
 
     fn into_stream(self) -> BoxStream {
-        self.stream
+        self.socket.into_stream()
     }
 
-    /// Sends the last replies, and closes the connection.
-    async fn close(&mut self) {
-        self.control.core().clients.push_turns.wait().await;
-        let _ignored = Box::pin(tokio::time::timeout(WRITE_TIMEOUT, self.stream.shutdown())).await;
-    }
-
-    /// Grows the buffer by this many bytes. Returns false if the memory budget of all clients is exhausted:
-    /// the client has received an error, and its connection has to be closed.
-    async fn make_room(&mut self, buffer: &mut Vec<u8>, more: usize) -> bool {
-        let capacity = buffer::grown_capacity(buffer.capacity(), buffer.len(), more);
-        self.input_bytes = capacity;
-        if let Err(error) = self.share.resize(self.held_bytes()) {
-            self.put_fatal(&error);
-            if self.flush().await.is_ok() {
-                self.close().await;
-            }
-            return false;
-        }
-        if capacity >= PREFAULT_BYTES_MIN {
-            tokio::task::yield_now().await;
-            if capacity > buffer.capacity() {
-                self.control.core().clients.buffers.prefault(capacity).await;
-            }
-        }
-        buffer.reserve_exact(capacity - buffer.len());
-        true
-    }
-
-    /// Serves all complete commands in the buffer. Returns the number of consumed bytes, and the minimum
-    /// number of missing bytes.
-    async fn serve_buffered(
-        &mut self,
-        decoder: &mut Decoder,
-        buffer: &[u8],
-        now: Instant,
-    ) -> (usize, usize, NextAction) {
+    /// Serves the complete commands in the buffer. Returns the number of consumed bytes.
+    async fn serve_buffered(&mut self, input: &mut Input, now: Instant) -> (usize, Stop) {
+        let Input { buffer, decoder, .. } = input;
+        let buffer = buffer.as_slice();
         let (mut at, mut prefetched) = (0, 0);
         // These pushes concern earlier reads. If they are sent first, the client need not drop the values
         // that it reads next.
@@ -218,22 +175,26 @@ impl Session {
                 Ok(Decoded::Request(request)) => request,
                 Ok(Decoded::Incomplete { bytes_consumed, bytes_needed }) => {
                     self.finish_batch(buffer).await;
-                    return (at + bytes_consumed, bytes_needed, NextAction::Continue);
+                    return (at + bytes_consumed, Stop::Incomplete { needed_bytes: bytes_needed });
                 }
                 Err(error) => {
                     self.finish_batch(buffer).await;
-                    self.put_fatal(&error);
-                    return (buffer.len(), READ_BYTES, NextAction::Close);
+                    self.put_fatal(&explain(error, decoder, self.control.limits()));
+                    return (buffer.len(), Stop::End(End::Refused));
                 }
             };
             let range = at..at + request.bytes_consumed();
+            if range.end == buffer.len() && self.must_shrink_for(request.args(), range.len()) {
+                self.finish_batch(buffer).await;
+                return (at, Stop::Oversized);
+            }
             if at >= prefetched && range.end < buffer.len() {
                 prefetched = at + self.batch.prefetch(&buffer[at..]);
             }
             at = range.end;
             if self.serve(request.args(), range, buffer).await == NextAction::Close {
                 self.finish_batch(buffer).await;
-                return (at, READ_BYTES, NextAction::Close);
+                return (at, Stop::End(End::Closed));
             }
             if self.batch.is_full() || self.out.len() >= OUT_BYTES_MAX {
                 let long_since = self.batch.round.has_long_command.then(Instant::now);
@@ -241,8 +202,8 @@ impl Session {
                 if let Some(began) = long_since {
                     self.control.record_single(began);
                 }
-                if self.flush().await.is_err() {
-                    return (at, READ_BYTES, NextAction::Close);
+                if self.flush_until(Until::MayExecute).await.is_err() {
+                    return (at, Stop::End(End::Closed));
                 }
                 self.begin_batch();
             }
@@ -435,13 +396,17 @@ impl Session {
         Ok(spec)
     }
 
-    /// Capacity of all buffers of this session.
-    fn held_bytes(&self) -> usize {
-        self.input_bytes
-            + self.read_ahead.capacity()
+    /// Counts the capacity of all buffers in the budget. After an error, the caller closes the connection.
+    fn update_share(&mut self) -> Result<(), BudgetExceeded> {
+        let bytes = self.input_bytes
             + self.out.capacity()
             + self.batch.held_bytes()
-            + self.control.transaction.held_bytes()
+            + self.control.transaction.held_bytes();
+        let client = self.control.client();
+        client.memory.record_buffers(bytes);
+        self.share.resize(bytes).inspect_err(|_| {
+            warn!(client = %client.addr, bytes, "client closed: its buffers exceed the memory for all clients");
+        })
     }
 
     async fn finish_batch(&mut self, buffer: &[u8]) {
@@ -449,11 +414,9 @@ impl Session {
             if self.batch.has_to_wait() {
                 self.control.publish_command();
             }
-            if self.batch.has_to_wait() && self.share.resize(self.held_bytes()).is_err() {
-                let client = self.control.client();
-                warn!(client = %client.addr, "client closed: no memory for its replies");
+            if self.batch.has_to_wait() && self.update_share().is_err() {
                 // Takes effect as soon as the batch waits.
-                client.killed.cancel();
+                self.control.client().killed.cancel();
             }
             loop {
                 let before = self.out.len();
@@ -463,7 +426,7 @@ impl Session {
                     return;
                 }
                 // Without pushes: they must follow the replies that the batch still has.
-                if Box::pin(self.write_out()).await.is_err() {
+                if Box::pin(self.write_out(Until::MayExecute)).await.is_err() {
                     // The client is killed, which ends this session.
                     return std::future::pending().await;
                 }
@@ -479,79 +442,6 @@ impl Session {
             self.out.extend_from_slice(&pushes);
         }
     }
-
-    /// Pushes are sent after the replies to all earlier reads. If a client received the invalidation of a key
-    /// first and its old value later, it would cache that value forever.
-    fn put_pushes(&mut self) {
-        debug_assert!(self.batch.is_empty(), "all commands of the batch have replies");
-        self.control.client().outbox.drain(self.control.protocol(), &mut self.out);
-    }
-
-    /// Sends the replies and the pending pushes.
-    async fn flush(&mut self) -> std::io::Result<()> {
-        if self.control.must_sync_subscriptions() {
-            self.share.resize(self.held_bytes()).map_err(|_| ErrorKind::OutOfMemory)?;
-            Box::pin(self.control.sync_subscriptions()).await;
-        }
-        self.put_pushes();
-        let mut left_bytes = self.control.client().subscriber.queued_bytes();
-        loop {
-            let subscriber = &self.control.client().subscriber;
-            let taken = subscriber.drain_slice(left_bytes, self.control.protocol(), &mut self.out);
-            left_bytes -= taken.ok_or(ErrorKind::OutOfMemory)?;
-            if let Err(error) = self.write_out().await {
-                // A later flush must not continue after the lost slice.
-                self.control.client().subscriber.close();
-                return Err(error);
-            }
-            if left_bytes == 0 {
-                return Ok(());
-            }
-            self.control.core().clients.push_turns.wait().await;
-        }
-    }
-
-    async fn write_out(&mut self) -> std::io::Result<()> {
-        self.control.end_batch(self.out.len());
-        if self.out.is_empty() {
-            return Ok(());
-        }
-        let mut written = 0;
-        let at_once = poll_fn(|cx| {
-            Poll::Ready(poll_write_all(cx, &mut self.stream, &self.out, &mut written))
-        });
-        let result = match at_once.await {
-            Poll::Ready(result) => result,
-            Poll::Pending => self.flush_slowly(written).await,
-        };
-        self.out.clear();
-        self.control.client().subscriber.record_written();
-        if self.out.capacity() > IDLE_BYTES_MAX {
-            self.out = Vec::new();
-        }
-        if result.is_err() {
-            // Its close must not wait for the client again.
-            self.control.client().killed.cancel();
-        }
-        result
-    }
-
-    /// Sends the rest to a client that reads slowly.
-    async fn flush_slowly(&mut self, mut written: usize) -> std::io::Result<()> {
-        let held_bytes = self.held_bytes();
-        let client = self.control.client();
-        let Ok(stall) = self.share.stall(client, held_bytes, std::mem::take(&mut self.out)) else {
-            warn!(client = %client.addr, "client closed: no memory for its replies");
-            return Err(ErrorKind::OutOfMemory.into());
-        };
-        let writing = poll_fn(|cx| {
-            let polled =
-                stall.with_replies(|out| poll_write_all(cx, &mut self.stream, out, &mut written));
-            polled.unwrap_or(Poll::Ready(Err(ErrorKind::OutOfMemory.into())))
-        });
-        let result = tokio::time::timeout(WRITE_TIMEOUT, writing).await;
-        result.unwrap_or(Err(ErrorKind::TimedOut.into()))
-    }
 }
 
 /// Returns true for the first line of an HTTP POST request, and for the `Host` header of any HTTP request.
@@ -564,30 +454,6 @@ fn is_http(args: Args<'_>) -> bool {
         word.eq_ignore_ascii_case(b"post")
             || word.get(..HOST.len()).is_some_and(|word| word.eq_ignore_ascii_case(HOST))
     })
-}
-
-/// Writes the rest of `out`, without the first `written` bytes. Other tasks run between the slices of a large
-/// reply.
-fn poll_write_all(
-    cx: &mut Context<'_>,
-    stream: &mut BoxStream,
-    out: &[u8],
-    written: &mut usize,
-) -> Poll<std::io::Result<()>> {
-    let end = out.len().min(*written + 2 * OUT_BYTES_MAX);
-    while *written < end {
-        match ready!(Pin::new(&mut *stream).poll_write(cx, &out[*written..end]))? {
-            0 => return Poll::Ready(Err(ErrorKind::WriteZero.into())),
-            count => *written += count,
-        }
-    }
-    if end == out.len() {
-        // TLS keeps the bytes that a full socket has not taken.
-        return Pin::new(stream).poll_flush(cx);
-    }
-    // Its first poll schedules this task after the next turn of the event loop.
-    let _pending = pin!(tokio::task::yield_now()).poll(cx);
-    Poll::Pending
 }
 
 #[cfg(test)]

@@ -245,6 +245,16 @@ impl Batch {
         self.round.ready.capacity() + self.round.writes_bytes
     }
 
+    /// Frees the memory that is kept for the next batch.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        self.round.ready.shrink_to_fit();
+        self.parts.shrink_to_fit();
+        self.runs.shrink_to_fit();
+        self.lanes.shrink_to_fit();
+        self.near_reads.shrink_to_fit();
+        self.messages.shrink_to_fit();
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.parts.is_empty() && self.round.prefault_bytes == 0 && !self.holds.is_pending()
     }

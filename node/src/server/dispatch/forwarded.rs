@@ -174,6 +174,7 @@ fn decoder(core: &ServerContext) -> Decoder {
     Decoder::new(Limits {
         // The payload of `RESTORE` is a little longer than its value.
         bulk_bytes_max: core.shared.value_bytes_max() + 64,
+        args_count_max: usize::MAX,
         request_bytes_max: usize::MAX,
         ..Limits::DEFAULT
     })

@@ -28,6 +28,7 @@ use crate::outcome::ReplyKind;
 use crate::partition::admission::Admitted;
 use crate::partition::{Partition, weight};
 use crate::server::errors::ErrorReply;
+use crate::server::request_limits::fits_into_log;
 
 /// A write that copies or visits more bytes is no part of a job with other commands: a job executes it twice.
 const JOINED_WRITE_BYTES_MAX: usize = 256 << 10;
@@ -112,7 +113,9 @@ impl Run {
         request: Request<'_>,
         bytes: usize,
     ) -> Joined {
-        let Request::Command(_, command) = request else { return self.add_to_job(round, request) };
+        let Request::Command(args, command) = request else {
+            return self.add_to_job(round, request);
+        };
         match (command, execution) {
             (Command::Read(read), Execution::InSlot(slot)) => {
                 self.add_read(round, Some(slot), read, request)
@@ -121,6 +124,9 @@ impl Run {
                 self.add_read(round, None, read, request)
             }
             (Command::Write(write), Execution::InSlot(slot)) => {
+                if !fits_into_log(&round.core.shared, args, write) {
+                    return Joined::Answered(round.put_error(&ErrorReply::WriteTooBig));
+                }
                 self.add_step(round, slot, write, bytes)
             }
             (Command::Lease(load), Execution::InSlot(slot)) => {

@@ -112,6 +112,13 @@ impl ClusterBuilder {
         self
     }
 
+    /// Sets `--max-value`.
+    #[must_use]
+    pub fn max_value(mut self, bytes: usize) -> Self {
+        self.config.value_bytes_max = bytes;
+        self
+    }
+
     /// Memory limit for keys and values on each node, and the eviction policy. By default no limit.
     #[must_use]
     pub fn maxmemory(mut self, bytes: u64, policy: Policy) -> Self {

@@ -247,7 +247,7 @@ impl PipelineClient {
     async fn execute(&mut self, items: Vec<Item>) -> bool {
         let commands: Vec<_> = items.iter().map(Item::commands).collect();
         let invoked = self.transport.now().as_micros() as u64;
-        let replies = self.transport.exchange(&commands.concat()).await;
+        let replies = self.exchange(&commands.concat()).await;
         let mut rest = replies.as_deref();
         let mut pipeline = Vec::new();
         for (item, commands) in items.iter().zip(&commands) {
@@ -270,6 +270,18 @@ impl PipelineClient {
         let is_any_done = parts.any(|it| it.transaction.done_at().is_some());
         self.workload.borrow_mut().history.record(pipeline);
         is_any_done
+    }
+
+    /// The last client of each port often reads late.
+    async fn exchange(&mut self, commands: &[Vec<String>]) -> Option<Vec<Value>> {
+        if self.number < 2 || self.rng.random_ratio(2, 3) {
+            return self.transport.exchange(commands).await;
+        }
+        let free_bytes = self.rng.random_range(0..16);
+        let (replies, has_waited) = self.transport.exchange_late(commands, free_bytes).await?;
+        let event = has_waited.then(|| "pipelines received behind unread replies".to_owned());
+        self.workload.borrow_mut().events.extend(event);
+        Some(replies)
     }
 
     /// Returns `None` if the replies are invalid.

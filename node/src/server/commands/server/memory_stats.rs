@@ -25,7 +25,7 @@ pub(super) fn put_memory_stats(core: &ServerContext, reply: &mut Encoder<'_>) {
         ("keys.count", memory.keys_count),
         ("keys.bytes-per-key", memory.data_bytes.checked_div(memory.keys_count).unwrap_or(0)),
         ("overhead.total", used - memory.data_bytes),
-        ("clients.normal", core.clients.buffers.held_bytes() as u64),
+        ("clients.normal", core.admin.client_registry.stats().buffers_bytes as u64),
         ("lua.caches", core.shared.stats.cached_scripts().1 as u64),
         ("functions.caches", libraries_bytes as u64),
         ("fragmentation.bytes", memory.resident_bytes.saturating_sub(used)),

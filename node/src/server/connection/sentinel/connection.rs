@@ -14,10 +14,9 @@ use scatterhoard_command::{
     AclCommand, Command, CommandQuery, Credentials, Hello, ServerCommand, SessionCommand,
     encode_error, parse, write_query,
 };
-use scatterhoard_resp::{Args, Decoded, Decoder, Encoder, Limits, Protocol};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use scatterhoard_resp::{Args, AuthState, Decoded, Decoder, Encoder, Limits, Protocol};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::settings::Settings;
 use super::Sentinel;
@@ -31,6 +30,7 @@ use crate::origin::Origin;
 use crate::runtime_config::constant_time_eq;
 use crate::server::clients::Client;
 use crate::server::commands::handshake::{AuthError, put_identity, put_pong};
+use crate::server::connection::socket::{ClientSocket, Until};
 use crate::server::context::ServerContext;
 use crate::tls::close_with;
 use crate::users::Context;
@@ -63,9 +63,7 @@ const COMMANDS: [&[u8]; 14] = [
     b"unsubscribe",
 ];
 
-const READ_BYTES: usize = 512;
-
-/// Time after which a client that does not read is closed.
+/// Time after which a client without the password is closed if it does not read.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The source of the passwords of this port.
@@ -96,7 +94,7 @@ struct Connection<'a> {
 pub(crate) async fn serve(
     (core, sentinel): (&ServerContext, &Sentinel),
     client: Arc<Client>,
-    mut stream: BoxStream,
+    stream: BoxStream,
     user: Option<Vec<u8>>,
 ) {
     sentinel.has_had_clients.store(true, Ordering::Relaxed);
@@ -127,8 +125,9 @@ pub(crate) async fn serve(
         {
             connection.set_authenticated();
         }
-        if connection.run(&mut stream).await.is_ok() {
-            close_with(stream, &connection.out).await;
+        let mut socket = ClientSocket::new(stream, &core.clients.buffers, &client);
+        if connection.run(&mut socket).await.is_ok() {
+            close_with(socket.into_stream(), &connection.out).await;
         }
     };
     client.killed.run_until_cancelled(served).await;
@@ -178,12 +177,12 @@ async fn take_when_due(next: &mut Option<(Instant, Event)>) -> Option<Event> {
 
 impl Connection<'_> {
     /// Leaves the last reply in `out`.
-    async fn run(&mut self, stream: &mut BoxStream) -> io::Result<()> {
+    async fn run(&mut self, socket: &mut ClientSocket) -> io::Result<()> {
         let (mut decoder, mut received) = (Decoder::new(LIMITS), Vec::new());
-        let (mut events, mut chunk) = (self.sentinel.events.subscribe(), [0; READ_BYTES]);
+        let mut events = self.sentinel.events.subscribe();
         let mut next_event: Option<(Instant, Event)> = None;
         while !self.has_quit {
-            self.send(stream).await?;
+            self.send(socket).await?;
             let (consumed, is_incomplete) = match decoder.decode(&received) {
                 Ok(Decoded::Request(request)) => {
                     let is_skipped = self.settings.take_skip();
@@ -207,6 +206,7 @@ impl Connection<'_> {
             if !is_incomplete {
                 continue;
             }
+            received.shrink_to_fit();
             tokio::select! {
                 biased;
                 error = self.evicted() => return Err(error),
@@ -216,25 +216,26 @@ impl Connection<'_> {
                 Some(event) = take_when_due(&mut next_event) => {
                     self.subscriptions.deliver(&event, &mut Encoder::new(&mut self.out, self.protocol));
                 }
-                count = stream.read(&mut chunk) => match count? {
-                    0 => break,
-                    count => received.extend_from_slice(&chunk[..count]),
+                count = socket.read(&mut received) => if count? == 0 {
+                    break;
                 },
             }
         }
         Ok(())
     }
 
-    async fn send(&mut self, stream: &mut BoxStream) -> io::Result<()> {
+    async fn send(&mut self, socket: &mut ClientSocket) -> io::Result<()> {
         let out = std::mem::take(&mut self.out);
-        let write = async {
-            stream.write_all(&out).await?;
-            stream.flush().await
-        };
+        let Some(written) = socket.try_send(&out).await? else { return Ok(()) };
+        let is_trusted =
+            self.admission.is_none() || self.is_authorized && self.core.shared.users.is_open();
+        let auth_state =
+            if is_trusted { AuthState::Authenticated } else { AuthState::Unauthenticated };
         tokio::select! {
             biased;
             error = self.evicted() => Err(error),
-            written = timeout(WRITE_TIMEOUT, write) => written?,
+            sent = socket.send_rest(out, written, Until::Sent, auth_state) => sent,
+            () = sleep(WRITE_TIMEOUT), if !is_trusted => Err(io::ErrorKind::TimedOut.into()),
         }
     }
 

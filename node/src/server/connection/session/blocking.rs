@@ -9,15 +9,10 @@ use std::task::Poll;
 
 use scatterhoard_command::{BlockTimeout, Command};
 use scatterhoard_resp::Args;
-use tokio::io::AsyncReadExt;
 
-use super::{NextAction, READ_BYTES, Session};
+use super::{NextAction, Session};
 use crate::invalidation::tracking::Requester;
 use crate::server::commands::blocking::Blocking;
-
-/// Maximum size of the requests that are read while the client is blocked. After that, a closed connection is not
-/// noticed before the command ends.
-pub(super) const READ_AHEAD_BYTES_MAX: usize = 16 << 20;
 
 impl Session {
     /// Serves a blocking command, after all earlier ones. A connection that is closed during the wait cancels it.
@@ -50,17 +45,15 @@ impl Session {
         // Pushes are held back during an attempt, so that those which it causes follow its reply.
         let mut may_push = false;
         let reply = loop {
-            let may_read = has_waited && self.read_ahead.len() < READ_AHEAD_BYTES_MAX;
-            let mut input = (&mut self.stream).take(READ_BYTES as u64);
             // The connection is checked first, so that nothing is popped for a client that has gone.
             tokio::select! {
                 biased;
-                read = input.read_buf(&mut self.read_ahead), if may_read => match read {
-                    Ok(count @ 1..) if self.share.resize(self.held_bytes()).is_ok() => _ = self.control.begin_batch(count),
-                    Ok(_) | Err(_) => return NextAction::Close,
-                },
+                () = self.socket.queue_until_closed(), if has_waited => return NextAction::Close,
                 reply = &mut serving => break reply,
-                () = poll_fn(|_| ready_if(client.is_blocked())), if !may_push => (has_waited, may_push) = (true, true),
+                () = poll_fn(|_| ready_if(client.is_blocked())), if !may_push => {
+                    (has_waited, may_push) = (true, true);
+                    self.free_output();
+                }
                 () = self.control.wait_for_pushes(), if may_push => {
                     may_push = client.is_blocked();
                     if may_push && self.flush().await.is_err() {
@@ -71,9 +64,6 @@ impl Session {
         };
         // The wait does not count as the duration of a command.
         self.control.begin_batch(0);
-        if self.read_ahead.is_empty() {
-            self.read_ahead = Vec::new();
-        }
         client.set_may_block(false);
         self.control.count_error_reply(&reply);
         self.control.count_call_error(args, &reply);

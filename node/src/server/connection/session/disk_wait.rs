@@ -5,10 +5,8 @@ use std::sync::Arc;
 
 use scatterhoard_command::{DiskWait, UnblockMode};
 use scatterhoard_resp::Encoder;
-use tokio::io::AsyncReadExt;
 
-use super::blocking::READ_AHEAD_BYTES_MAX;
-use super::{NextAction, READ_BYTES, Session};
+use super::{NextAction, Session};
 use crate::server::clients::Signal;
 use crate::server::commands::persistence::disk_wait::{self, Waiter};
 
@@ -23,18 +21,13 @@ impl Session {
         let end = {
             let mut waiting = pin!(waiter.wait());
             loop {
-                let may_read = self.read_ahead.len() < READ_AHEAD_BYTES_MAX;
-                let mut input = (&mut self.stream).take(READ_BYTES as u64);
                 tokio::select! {
                     biased;
                     () = &mut waiting => break Some(UnblockMode::Timeout),
                     signal = signals.recv() => if let Some(Signal::Unblock(mode)) = signal {
                         break Some(mode);
                     },
-                    read = input.read_buf(&mut self.read_ahead), if may_read => match read {
-                        Ok(count @ 1..) if self.share.resize(self.held_bytes()).is_ok() => _ = self.control.begin_batch(count),
-                        Ok(_) | Err(_) => break None,
-                    },
+                    () = self.socket.queue_until_closed() => break None,
                     () = self.control.wait_for_pushes() => if self.flush().await.is_err() {
                         break None;
                     },

@@ -6,7 +6,7 @@ use scatterhoard_resp::Args;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::{NextAction, Session};
+use super::{NextAction, Session, Until};
 use crate::server::commands::export::{Chunk, Export, ExportError, KEEP_ALIVE_INTERVAL};
 
 const MARK_BYTES: usize = 40;
@@ -40,7 +40,7 @@ impl Session {
     /// has gone.
     async fn survey(&mut self) -> Result<Option<(Export, Chunk)>, String> {
         let (mut export, mut written_at) = (self.control.begin_sync()?, Instant::now());
-        while self.write_out().await.is_ok() {
+        while self.write_out(Until::Sent).await.is_ok() {
             let chunk = export.next().await.map_err(|error| error.to_string())?;
             if !chunk.bytes.is_empty() {
                 return Ok(Some((export, chunk)));
@@ -69,7 +69,7 @@ impl Session {
             if chunk.is_last {
                 self.out.extend_from_slice(mark.as_bytes());
             }
-            if self.write_out().await.is_err() || chunk.is_last {
+            if self.write_out(Until::Sent).await.is_err() || chunk.is_last {
                 break;
             }
             chunk = export.next().await?;

@@ -1,8 +1,10 @@
 //! Tests of the memory limit for one connection.
 
 use scatterhoard_cluster::{Network, SystemNet};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
+use crate::server::buffer;
 use crate::server::dispatch::batch::{self, tests::node};
 
 #[tokio::test]

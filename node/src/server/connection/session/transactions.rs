@@ -68,8 +68,8 @@ impl Session {
             }
             Some(_) | None => {}
         }
-        let bytes_max = self.control.limits().request_bytes_max;
-        match self.control.transaction.queue(database, owned, bytes_max) {
+        let limits = self.control.limits();
+        match self.control.transaction.queue(database, owned, limits) {
             Ok(()) => self.batch.put_ready(range, |out| out.simple("QUEUED")),
             Err(error) => self.reject(args, range, &error),
         }
@@ -154,10 +154,10 @@ impl Session {
         if let Some(Value::Array(tokens)) = crate::peer::forward::decode_reply(&self.out[before..])
         {
             let database = self.batch.resolve(self.control.database());
-            let bytes_max = self.control.limits().request_bytes_max;
+            let limits = self.control.limits();
             let added = words[1..].iter().zip(&tokens).try_for_each(|(key, token)| {
                 let token = if let Value::Bulk(token) = token { &token[..] } else { &[] };
-                self.control.transaction.watch(database, (key, token), bytes_max)
+                self.control.transaction.watch(database, (key, token), limits)
             });
             self.out.truncate(before);
             let mut reply = Encoder::new(&mut self.out, self.control.protocol());
@@ -268,7 +268,7 @@ impl Session {
             if self.out.len() == before {
                 Encoder::new(&mut self.out, self.control.protocol()).ok();
             }
-            if self.share.resize(self.held_bytes()).is_err() {
+            if self.update_share().is_err() {
                 return NextAction::Close;
             }
             tokio::task::yield_now().await;
