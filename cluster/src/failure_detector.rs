@@ -16,6 +16,9 @@ const TIMEOUT_INTERVALS_MIN: u32 = 10;
 /// Maximum timeout of a node, in intervals, regardless of chitchat's detector.
 const TIMEOUT_INTERVALS_MAX: u32 = 15;
 
+/// Maximum age of a heartbeat that shows that a node runs now, in intervals.
+const NEWS_INTERVALS_MAX: u32 = 2;
+
 /// Detects failures of nodes that are identified by `Id`.
 pub(crate) struct FailureDetector<Id> {
     interval: Duration,
@@ -61,6 +64,12 @@ impl<Id: Ord + Clone> FailureDetector<Id> {
         let stays_alive = record.alive && silence <= TIMEOUT_INTERVALS_MIN * self.interval;
         record.alive = stays_alive || detected && silence <= TIMEOUT_INTERVALS_MAX * self.interval;
         record.alive
+    }
+
+    /// Returns true if the heartbeat of the node has just increased.
+    pub(crate) fn has_news(&self, id: &Id) -> bool {
+        let age_max = NEWS_INTERVALS_MAX * self.interval;
+        self.records.get(id).is_some_and(|it| self.uptime - it.last_increase <= age_max)
     }
 
     /// Removes nodes that gossip has forgotten.

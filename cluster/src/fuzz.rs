@@ -327,6 +327,7 @@ fn node_meta(node: u16) -> NodeMeta {
         state: MemberState::Active,
         slow_since_ms: None,
         has_failed_disk: false,
+        links: Default::default(),
     }
 }
 

@@ -7,23 +7,25 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chitchat::{
     Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState,
     spawn_chitchat,
 };
 use parking_lot::Mutex;
 use scatterhoard_ring::{ClusterId, NodeId};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, info};
 
 use crate::failure_detector::FailureDetector;
-use crate::gossip_transport::{Encryption, GossipTransport, Known};
+use crate::gossip_transport::{DATAGRAM_BYTES_MAX, Encryption, GossipTransport, Known};
+use crate::gossip_tunnel::{ReplyPath, Tunnel, TunnelConfig, Tunneled, UdpLosses};
 use crate::node_meta::MetaKey;
 use crate::seal::Seal;
-use crate::{LeaderHint, LiveNode, Network, NodeMeta, Secret, View};
+use crate::{LeaderHint, LiveNode, Network, NodeMeta, Peers, Responder, Secret, View};
 
 /// Timeout after which chitchat declares a node dead, in mean intervals between heartbeats.
 const PHI: f64 = 8.0;
@@ -80,17 +82,23 @@ pub struct Gossip {
     handle: Arc<ChitchatHandle>,
     published: Arc<Published>,
     views: watch::Receiver<Arc<View>>,
+    tunneled: mpsc::Sender<Tunneled>,
     watcher_task: JoinHandle<()>,
     local_addr: SocketAddr,
     interval: Duration,
     _stop_guard: DropGuard,
 }
 
-/// New metadata of this node, and the notification that it, or other nodes' metadata, has changed.
+/// The state that the tasks of gossip share with its owner.
+#[derive(Default)]
 struct Published {
-    /// Not yet passed to chitchat.
+    /// New metadata of this node, not yet passed to chitchat.
     meta: Mutex<Option<NodeMeta>>,
+    /// Notified when the metadata of any node has changed.
     changed: Notify,
+    /// The nodes whose heartbeats have just increased. Not in the view, whose changes rebuild the routes.
+    news: Mutex<BTreeSet<NodeId>>,
+    udp_losses: Arc<Mutex<UdpLosses>>,
 }
 
 impl Gossip {
@@ -117,6 +125,21 @@ impl Gossip {
         node_meta: NodeMeta,
         is_allowed: impl Fn() -> bool + Send + Sync + 'static,
     ) -> io::Result<Self> {
+        Self::start_with_tunnel(net, config, node_meta, is_allowed, None).await
+    }
+
+    /// As [`Self::start_with_encryption`]. With a tunnel, a node that answers on its peer connection counts as alive, and
+    /// gossip uses that connection if UDP fails.
+    ///
+    /// # Errors
+    /// If the address cannot be bound.
+    pub async fn start_with_tunnel(
+        net: Arc<dyn Network>,
+        config: GossipConfig,
+        node_meta: NodeMeta,
+        is_allowed: impl Fn() -> bool + Send + Sync + 'static,
+        tunnel: Option<TunnelConfig>,
+    ) -> io::Result<Self> {
         let datagrams = net.bind_udp(config.listen).await?;
         let local_addr = datagrams.local_addr()?;
         let mut advertise = config.advertise;
@@ -135,15 +158,18 @@ impl Gossip {
             is_allowed: Box::new(is_allowed),
         });
         let known = Known::default();
+        let peers = tunnel.as_ref().map(|it| it.peers.clone());
+        let (tunnel, tunneled) = Tunnel::new(tunnel);
+        let udp_losses = Arc::clone(&tunnel.losses);
         let transport =
-            GossipTransport::new(datagrams, seal, encryption, id.clone(), Arc::clone(&known));
+            GossipTransport::new(datagrams, tunnel, seal, encryption, id.clone(), known.clone());
         let handle = spawn_chitchat(chitchat_config(&config, id, local_addr), values, &transport)
             .await
             .map_err(io::Error::other)?;
         let handle = Arc::new(handle);
         let _ = known.set(handle.chitchat());
 
-        let published = Arc::new(Published { meta: Mutex::new(None), changed: Notify::new() });
+        let published = Arc::new(Published { udp_losses, ..Published::default() });
         let stop_token = CancellationToken::new();
         let (views_sender, views) = watch::channel(Arc::new(View::default()));
         let mut watcher = Watcher {
@@ -151,21 +177,27 @@ impl Gossip {
             published: Arc::clone(&published),
             leaderships: node_meta.leaderships,
             failure_detector: FailureDetector::new(config.interval),
+            peers,
             last_meta: BTreeMap::new(),
             views: views_sender,
         };
         let changed = Arc::clone(&published);
-        let subscription = handle
-            .chitchat()
-            .lock()
-            .await
-            .subscribe_event("", move |_| changed.changed.notify_one());
-        subscription.forever();
+        let chitchat = handle.chitchat();
+        chitchat.lock().await.subscribe_event("", move |_| changed.changed.notify_one()).forever();
         watcher.update_view().await;
         let watcher_task = tokio::spawn(watcher.run(config.interval, stop_token.clone()));
         let interval = config.interval;
         let _stop_guard = stop_token.drop_guard();
-        Ok(Self { handle, published, views, watcher_task, local_addr, interval, _stop_guard })
+        Ok(Self {
+            handle,
+            published,
+            views,
+            tunneled,
+            watcher_task,
+            local_addr,
+            interval,
+            _stop_guard,
+        })
     }
 
     /// Publishes new metadata of this node. Only the latest version is sent, at most one per interval.
@@ -180,6 +212,29 @@ impl Gossip {
     #[must_use]
     pub fn views(&self) -> watch::Receiver<Arc<View>> {
         self.views.clone()
+    }
+
+    /// Returns true if a heartbeat of the node has just arrived, directly or through others. The view keeps a silent node
+    /// for seconds.
+    #[must_use]
+    pub fn has_news_of(&self, node: NodeId) -> bool {
+        self.published.news.lock().contains(&node)
+    }
+
+    /// Returns true if the member at this address answers on its peer connection, but not over UDP.
+    #[must_use]
+    pub fn is_udp_blocked(&self, addr: SocketAddr) -> bool {
+        self.published.udp_losses.lock().is_blocked(addr)
+    }
+
+    /// Handles a message of [`TunnelConfig::kind`]. Like any datagram, it may be dropped.
+    pub fn receive(&self, from: SocketAddr, datagram: &[u8], responder: Responder) {
+        if datagram.len() > DATAGRAM_BYTES_MAX {
+            return responder.refuse("gossip message exceeds the datagram size");
+        }
+        let (datagram, reply_path) =
+            (Bytes::copy_from_slice(datagram), ReplyPath::Response(responder));
+        let _full = self.tunneled.try_send(Tunneled { from, datagram, reply_path });
     }
 
     /// The address it listens on.
@@ -248,6 +303,8 @@ struct Watcher {
     /// The leaderships that were last passed to chitchat.
     leaderships: Vec<LeaderHint>,
     failure_detector: FailureDetector<ChitchatId>,
+    /// An answer on these connections outweighs the silence of gossip.
+    peers: Option<Peers>,
     /// Latest valid metadata of each process, and the time of its last change.
     last_meta: BTreeMap<ChitchatId, (NodeMeta, Instant)>,
     views: watch::Sender<Arc<View>>,
@@ -315,12 +372,15 @@ impl Watcher {
         let chitchat = self.handle.chitchat().lock_owned().await;
         let detected: BTreeSet<&ChitchatId> = chitchat.live_nodes().collect();
         let mut view = View::default();
+        let mut news = BTreeSet::new();
         for (id, state) in chitchat.node_states() {
             let heartbeat: u64 = state.heartbeat().into();
             let alive = id == chitchat.self_chitchat_id()
                 || self.failure_detector.is_alive(id, heartbeat, detected.contains(id));
             let left = state.get(LEFT_KEY).is_some();
             let Some(node) = node_of(id) else { continue };
+            news.extend(self.failure_detector.has_news(id).then_some(node));
+            let alive = alive || self.peers.as_ref().is_some_and(|it| it.is_answering(node));
             if let Some((node_meta, changed)) = self.read_meta(id, state, now)
                 && alive
                 && !left
@@ -330,6 +390,7 @@ impl Watcher {
                 view.alive.insert(node, LiveNode { meta: node_meta, incarnation_ms, changed });
             }
         }
+        *self.published.news.lock() = news;
         let known = chitchat.node_states();
         self.failure_detector.retain(|id| known.contains_key(id));
         self.last_meta.retain(|id, _| known.contains_key(id));
@@ -395,6 +456,7 @@ mod tests {
             state: MemberState::Active,
             slow_since_ms: None,
             has_failed_disk: false,
+            links: Default::default(),
         }
     }
 

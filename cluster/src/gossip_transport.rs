@@ -14,12 +14,13 @@ use parking_lot::Mutex;
 use tracing::{debug, warn};
 
 use crate::Datagrams;
+use crate::gossip_tunnel::{ReplyPath, Tunnel};
 use crate::gossip_validation::{PROCESSES_COUNT_MAX, validate};
 use crate::log_limiter::LogLimiter;
 use crate::seal::{Encryptor, Seal};
 
 /// Largest payload of a UDP datagram over IPv4.
-const DATAGRAM_BYTES_MAX: usize = 65_507;
+pub(crate) const DATAGRAM_BYTES_MAX: usize = 65_507;
 
 /// Pause after a failed receive, so that a broken socket costs little.
 const ERROR_PAUSE: Duration = Duration::from_millis(10);
@@ -42,6 +43,9 @@ pub(crate) struct GossipTransport(Mutex<Option<GossipSocket>>);
 /// Implementation of chitchat's socket.
 pub(crate) struct GossipSocket {
     datagrams: Box<dyn Datagrams>,
+    tunnel: Tunnel,
+    /// Set if the last message came through the tunnel. chitchat replies before it receives another one.
+    reply_path: Option<ReplyPath>,
     seal: Seal,
     encryption: Option<Encryption>,
     own_id: ChitchatId,
@@ -55,6 +59,7 @@ pub(crate) struct GossipSocket {
 impl GossipTransport {
     pub(crate) fn new(
         datagrams: Box<dyn Datagrams>,
+        tunnel: Tunnel,
         seal: Seal,
         encryption: Option<Encryption>,
         own: ChitchatId,
@@ -62,6 +67,8 @@ impl GossipTransport {
     ) -> Self {
         Self(Mutex::new(Some(GossipSocket {
             datagrams,
+            tunnel,
+            reply_path: None,
             seal,
             encryption,
             own_id: own,
@@ -117,7 +124,15 @@ impl Socket for GossipSocket {
                     let bytes = self.sealed.len();
                     warn!(bytes, suppressed, "gossip message exceeds the datagram size");
                 }
-            } else if let Err(error) = self.datagrams.send_to(&self.sealed, to).await {
+                return Ok(());
+            }
+            if matches!(message, ChitchatMessage::Syn { .. }) {
+                self.tunnel.start_exchange(to, &self.sealed);
+            } else if let Some(path) = self.reply_path.take() {
+                self.tunnel.reply(path, &self.sealed);
+                return Ok(());
+            }
+            if let Err(error) = self.datagrams.send_to(&self.sealed, to).await {
                 debug!(%to, %error, "gossip not sent");
             }
             Ok(())
@@ -134,9 +149,15 @@ impl Socket for GossipSocket {
     {
         Box::pin(async move {
             loop {
-                match self.datagrams.recv_from(&mut self.received).await {
+                match self.receive().await {
                     Ok((bytes, from)) => match self.decode(bytes).await {
-                        Ok(message) => return Ok((from, message)),
+                        Ok(message) => {
+                            let is_answer = matches!(message, ChitchatMessage::SynAck { .. });
+                            if is_answer && self.reply_path.is_none() {
+                                self.tunnel.losses.lock().record_answer(from);
+                            }
+                            return Ok((from, message));
+                        }
                         Err(reason) => self.warn(from, &reason),
                     },
                     Err(error) => self.handle_receive_error(&error).await,
@@ -147,6 +168,21 @@ impl Socket for GossipSocket {
 }
 
 impl GossipSocket {
+    /// Receives a datagram from the socket or the tunnel. Returns its size, which may exceed the buffer, and its sender.
+    async fn receive(&mut self) -> io::Result<(usize, SocketAddr)> {
+        self.reply_path = None;
+        let tunneled = tokio::select! {
+            biased;
+            tunneled = self.tunnel.receive() => tunneled,
+            received = self.datagrams.recv_from(&mut self.received) => return received,
+        };
+        if let Some(buffer) = self.received.get_mut(..tunneled.datagram.len()) {
+            buffer.copy_from_slice(&tunneled.datagram);
+        }
+        self.reply_path = Some(tunneled.reply_path);
+        Ok((tunneled.datagram.len(), tunneled.from))
+    }
+
     async fn decode(&self, bytes: usize) -> Result<ChitchatMessage, String> {
         let datagram = self.received.get(..bytes).ok_or("datagram too long")?;
         let payload = self.seal.open(datagram).map_err(|error| error.to_string())?;

@@ -42,6 +42,32 @@ pub struct NodeMeta {
     pub slow_since_ms: Option<u64>,
     /// True if its data folder cannot be written. Earlier releases neither send nor read this.
     pub has_failed_disk: bool,
+    /// The faults of its links to other members. Earlier releases neither send nor read this.
+    pub links: BTreeMap<NodeId, LinkFault>,
+}
+
+/// A fault of the link from a node to a running peer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkFault {
+    /// The peer answers no requests.
+    Broken,
+    /// The link was broken, and has not worked for long enough since.
+    Recovering,
+    /// The peer answers requests, but no datagrams.
+    NoUdp,
+}
+
+impl LinkFault {
+    const ALL: [Self; 3] = [Self::Broken, Self::Recovering, Self::NoUdp];
+
+    /// Part of the wire format.
+    const fn letter(self) -> &'static str {
+        match self {
+            Self::Broken => "b",
+            Self::Recovering => "r",
+            Self::NoUdp => "u",
+        }
+    }
 }
 
 /// Memory usage and limit of a node's replicas.
@@ -96,10 +122,11 @@ pub(crate) enum MetaKey {
     State,
     Health,
     Disk,
+    Links,
 }
 
 impl MetaKey {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Labels,
         Self::Endpoints,
         Self::Epoch,
@@ -108,6 +135,7 @@ impl MetaKey {
         Self::State,
         Self::Health,
         Self::Disk,
+        Self::Links,
     ];
 
     /// Name of the key in gossip. Part of the wire format.
@@ -121,6 +149,7 @@ impl MetaKey {
             Self::State => "state",
             Self::Health => "health",
             Self::Disk => "disk",
+            Self::Links => "links",
         }
     }
 }
@@ -151,6 +180,12 @@ impl NodeMeta {
                 None => HEALTHY.to_owned(),
             },
             MetaKey::Disk => if self.has_failed_disk { FAILED } else { HEALTHY }.to_owned(),
+            MetaKey::Links => {
+                let links = self.links.iter();
+                let texts =
+                    links.map(|(to, fault)| format!("{:x}:{}", to.number(), fault.letter()));
+                texts.collect::<Vec<_>>().join(" ")
+            }
         }
     }
 
@@ -189,6 +224,7 @@ impl NodeMeta {
             state,
             slow_since_ms,
             has_failed_disk: text(MetaKey::Disk) == Some(FAILED),
+            links: text(MetaKey::Links).unwrap_or("").split(' ').filter_map(parse_link).collect(),
         })
     }
 
@@ -216,6 +252,13 @@ fn parse_memory(text: &str) -> Option<MemoryAdvert> {
     let mut parts = text.split(' ');
     let (used_bytes, limit_bytes) = (next(&mut parts)?, next(&mut parts)?);
     Some(MemoryAdvert { used_bytes, limit_bytes, evicts: next::<u8>(&mut parts)? != 0 })
+}
+
+/// `node:fault`, with the node in hexadecimal. `None` also for a fault of a later release.
+fn parse_link(text: &str) -> Option<(NodeId, LinkFault)> {
+    let (node, letter) = text.split_once(':')?;
+    let fault = LinkFault::ALL.into_iter().find(|it| it.letter() == letter)?;
+    Some((NodeId::new(u64::from_str_radix(node, 16).ok()?), fault))
 }
 
 fn parse_leaderships(text: &str) -> Option<Vec<LeaderHint>> {
@@ -268,6 +311,7 @@ mod tests {
             state: MemberState::Active,
             slow_since_ms: None,
             has_failed_disk: false,
+            links: Default::default(),
         }
     }
 
@@ -291,13 +335,15 @@ mod tests {
         meta.leaderships.clear();
         meta.state = MemberState::Leaving;
         meta.slow_since_ms = Some(1_760_000_000_000);
+        meta.links = [9, 10, 255].map(NodeId::new).into_iter().zip(LinkFault::ALL).collect();
+        assert_eq!(meta.text(MetaKey::Links), "9:b a:r ff:u");
         assert_eq!(read(&write(&meta)), Some(meta));
     }
 
     #[test]
     fn invalid_metadata_is_rejected() {
-        // Earlier releases do not send that of the disk.
-        for key in MetaKey::ALL.into_iter().filter(|&key| key != MetaKey::Disk) {
+        // Earlier releases do not send those of the disk and the links.
+        for key in MetaKey::ALL.into_iter().filter(|&key| key < MetaKey::Disk) {
             let mut texts = write(&meta());
             texts.insert(key, "\u{1F980}".to_owned());
             assert_eq!(read(&texts), None, "{key:?}");

@@ -257,11 +257,16 @@ impl Peers {
         self.0.ticker
     }
 
-    /// Returns true if the node was contacted, but sent nothing for twice [`PeerLimits::ping_after`], counted
-    /// while this process was running.
+    /// Returns true if the node was contacted, but answered nothing for twice [`PeerLimits::ping_after`], counted
+    /// while this process was running. Its own requests may still arrive.
     #[must_use]
     pub fn is_unresponsive(&self, node: NodeId) -> bool {
         self.0.is_unresponsive(node)
+    }
+
+    /// Returns true if the node was contacted, is connected, and is not [unresponsive](Self::is_unresponsive).
+    pub(crate) fn is_answering(&self, node: NodeId) -> bool {
+        self.0.is_answering(node)
     }
 
     /// Time of the first refused connection to this address since the last accepted one: a process that was
@@ -318,7 +323,7 @@ impl Peers {
             sent_bytes_max: limits.message_bytes_max.min(peer_bytes_max),
         };
         let keep_alive = Arc::new(KeepAlive::new(self.0.shutdown.child_token()));
-        let connection = self.0.add_connection(peer.node, peer.cluster, Arc::clone(&keep_alive));
+        let connection = self.0.add_connection(Role::Callee, &peer, Arc::clone(&keep_alive));
         debug!(node = %peer.node, %addr, ?class, connection, "peer connection accepted");
         let caller = Caller { node: peer.node, addr, class, connection };
         let handler =

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use crate::auth::Role;
 use crate::connection::{CloseReason, KeepAlive, PING_TICKS, UNRESPONSIVE_TICKS};
 use crate::handshake::{ASKS_PASSWORD, HandshakeError, Hello, OFFER_TLS};
 use crate::log_limiter::LogLimiter;
@@ -61,8 +62,8 @@ pub(crate) struct Registry {
     cluster_and_timers: RwLock<(ClusterId, String)>,
     outbound: RwLock<BTreeMap<LinkKey, Arc<Outbound>>>,
     connections: Mutex<BTreeMap<u64, ConnectedPeer>>,
-    /// Ticks since data was last received from each node on any connection, or since the first attempt to
-    /// connect to it.
+    /// Ticks since data was last received on a connection to each node, or since the first attempt to connect to it.
+    /// Connections from that node do not count: a firewall may block only the other direction.
     missed_ticks: Mutex<BTreeMap<NodeId, u32>>,
     /// Addresses that refused a connection and have not accepted one since.
     refused: Mutex<BTreeMap<SocketAddr, RefusingAddress>>,
@@ -80,6 +81,8 @@ struct RefusingAddress {
 }
 
 struct ConnectedPeer {
+    /// The role of this node.
+    role: Role,
     node: NodeId,
     cluster: ClusterId,
     keep_alive: Arc<KeepAlive>,
@@ -242,12 +245,16 @@ impl Registry {
     /// Registers an authenticated connection and returns its number.
     pub(crate) fn add_connection(
         &self,
-        node: NodeId,
-        cluster: ClusterId,
+        role: Role,
+        &Hello { node, cluster, .. }: &Hello,
         keep_alive: Arc<KeepAlive>,
     ) -> u64 {
         let number = self.connections_count.fetch_add(1, Ordering::Relaxed) + 1;
-        self.connections.lock().insert(number, ConnectedPeer { node, cluster, keep_alive });
+        self.connections.lock().insert(number, ConnectedPeer { role, node, cluster, keep_alive });
+        if matches!(role, Role::Caller) {
+            // The handshake was an answer.
+            self.missed_ticks.lock().insert(node, 0);
+        }
         number
     }
 
@@ -287,12 +294,19 @@ impl Registry {
         self.missed_ticks.lock().get(&node).is_some_and(|&ticks| ticks >= UNRESPONSIVE_TICKS)
     }
 
+    pub(crate) fn is_answering(&self, node: NodeId) -> bool {
+        let missed_ticks = self.missed_ticks.lock().get(&node).copied();
+        missed_ticks.is_some_and(|ticks| ticks < UNRESPONSIVE_TICKS) && self.is_connected(node)
+    }
+
     fn tick(&self, missed_ticks_max: u32) {
         let connections = self.connections.lock();
         let mut missed_ticks = self.missed_ticks.lock();
         missed_ticks.values_mut().for_each(|ticks| *ticks = ticks.saturating_add(1));
         for connection in connections.values() {
-            if connection.keep_alive.tick(missed_ticks_max) {
+            if connection.keep_alive.tick(missed_ticks_max)
+                && matches!(connection.role, Role::Caller)
+            {
                 missed_ticks.insert(connection.node, 0);
             }
         }

@@ -14,6 +14,7 @@ mod hit_ratio;
 pub(crate) mod http;
 pub(crate) mod info;
 pub(crate) mod inspect;
+mod links;
 pub(crate) mod metrics;
 pub(crate) mod monitor;
 mod partitioning;

@@ -17,6 +17,7 @@ pub(crate) mod health;
 pub(crate) mod join_list;
 pub(crate) mod join_requests;
 pub(crate) mod leaving;
+pub(crate) mod links;
 pub(crate) mod liveness;
 pub(crate) mod maintenance;
 pub(crate) mod membership;

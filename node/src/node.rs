@@ -37,6 +37,7 @@ use crate::control::failed_replicas;
 use crate::control::founders;
 use crate::control::health;
 use crate::control::leaving::{self, IfNeeded, LeaveProgress};
+use crate::control::links;
 use crate::control::maintenance;
 use crate::control::membership;
 use crate::control::persistence_mode;
@@ -288,6 +289,7 @@ impl Node {
             core.shared.tasks.spawn(clock_sync::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(tracking::serve(Arc::clone(&core.invalidation)));
             core.shared.tasks.spawn(health::watch_event_loop(Arc::clone(&core.control)));
+            core.shared.tasks.spawn(links::watch(Arc::clone(&core.control)));
             core.shared.tasks.spawn(health::watch_round_trips(Arc::clone(&core.control)));
             core.shared.tasks.spawn(key_move::end_abandoned_moves(Arc::clone(core)));
             conf_edits::apply(core).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// More than equal machines differ in the longest command.
-const LAG_MAX: Duration = Duration::from_mins(1);
+pub(crate) const LAG_MAX: Duration = Duration::from_mins(1);
 
 /// An entry that the leader of a term had applied at some time, and this follower had not.
 #[derive(Clone, Copy, Debug)]

@@ -8,10 +8,12 @@
 //! |---|---|
 //! | [`slow_node`] | delays of the event loop and of round trips. The node feeds it, and gossips the result. |
 //! | [`lease_monitor`] | the time that a leader has no lease, and whether responses still arrive |
+//! | [`stuck`] | the replicas that hang in an entry which another one has applied |
 //! | [`followers`] | the followers that lag or have lost a leadership, and so are no successors |
 //!
 //! [`probation`] is the back-off of the first and the last. [`symptoms`] collects what a leader knows about itself. The
-//! controller's plan arrives as a successor that [`crate::reconfiguration`] proposes.
+//! controller's plan arrives as a successor that [`crate::reconfiguration`] proposes. The node passes on the slow and the poorly
+//! linked members as [`UnfitNodes`]; the rules for slow nodes apply to both.
 //!
 //! # Decision
 //!
@@ -21,6 +23,7 @@
 //! |---|---|---|
 //! | The leader is silent. | `Elect`; on a slow node, `DeferElections` first | [`elections`] |
 //! | Its node is slow, or responses are too late for its lease. | `Transfer` to a fit voter | [`transfer`] |
+//! | It is stuck in an entry. | `Transfer` to a voter that has applied its whole log | [`transfer`] |
 //! | The controller plans another leader. | `Transfer` to that one | [`transfer`] |
 //! | It has no lease, although its messages arrive. | `AskFollowers` | [`hold`] |
 //!
@@ -40,13 +43,12 @@ mod hold;
 mod lease_monitor;
 mod probation;
 mod slow_node;
+mod stuck;
 mod symptoms;
 mod transfer;
-
-use std::collections::BTreeSet;
+mod unfit_nodes;
 
 use parking_lot::{Mutex, MutexGuard};
-use scatterhoard_ring::NodeId;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -55,17 +57,20 @@ use followers::FollowerStates;
 use hold::AppendHold;
 pub(crate) use hold::marks_appends;
 pub(crate) use lease_monitor::LeaseMonitor;
+pub use probation::Probation;
 pub use slow_node::{NodeHealth, SlowNodeDetector};
+use stuck::StuckReplicas;
 pub(crate) use symptoms::response_age;
 pub(crate) use transfer::LeaderHistory;
+pub use unfit_nodes::UnfitNodes;
 
 /// The observations that the tasks of one replica share.
 pub(crate) struct LeaderHealth {
     symptoms: watch::Sender<Symptoms>,
     /// The followers' fitness to lead, tracked while this replica leads.
     followers: Mutex<FollowerStates>,
-    /// The nodes that are too slow to lead.
-    slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
+    stuck: Mutex<StuckReplicas>,
+    unfit_nodes: watch::Receiver<UnfitNodes>,
     /// Time when this replica last had a leader, as far as it knows.
     leader_contact: Mutex<Instant>,
     /// Notified when a candidate was rejected because its log is behind.
@@ -74,11 +79,12 @@ pub(crate) struct LeaderHealth {
 }
 
 impl LeaderHealth {
-    pub(crate) fn new(slow_nodes: watch::Receiver<BTreeSet<NodeId>>, now: Instant) -> Self {
+    pub(crate) fn new(unfit_nodes: watch::Receiver<UnfitNodes>, now: Instant) -> Self {
         Self {
             symptoms: watch::Sender::default(),
             followers: Mutex::default(),
-            slow_nodes,
+            stuck: Mutex::default(),
+            unfit_nodes,
             leader_contact: Mutex::new(now),
             outdated_candidate: Notify::new(),
             hold: AppendHold::default(),

@@ -1,6 +1,6 @@
 //! Manages all replicas of this process and receives their Raft messages.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::append_inbox::{Append, AppendInbox};
 use crate::codec::{self, Header, Malformed};
 use crate::compaction;
 use crate::copy::{FileStart, Folder, writer};
-use crate::leader_health::NodeHealth;
+use crate::leader_health::{NodeHealth, UnfitNodes};
 use crate::map_watch::ClusterMapWatch;
 use crate::message_kind::RaftMessageKind;
 use crate::messages::{
@@ -48,7 +48,7 @@ struct Inner {
     replicas: RwLock<BTreeMap<ReplicaId, RunningReplica>>,
     inboxes: Mutex<BTreeMap<(u64, ReplicaId), AppendInbox>>,
     snapshot_receiver: SnapshotReceiver,
-    slow_nodes: watch::Sender<BTreeSet<NodeId>>,
+    unfit_nodes: watch::Sender<UnfitNodes>,
     /// The runtimes for partitions, in the order of their next use.
     runtimes: Mutex<VecDeque<Handle>>,
     folder: OnceLock<Arc<Folder>>,
@@ -74,7 +74,7 @@ impl MultiRaft {
             replicas: RwLock::default(),
             inboxes: Mutex::default(),
             snapshot_receiver: SnapshotReceiver::default(),
-            slow_nodes: watch::Sender::default(),
+            unfit_nodes: watch::Sender::default(),
             runtimes: Mutex::default(),
             folder: OnceLock::new(),
             closed: CancellationToken::new(),
@@ -111,12 +111,12 @@ impl MultiRaft {
         Box::pin(async move {
             let stop_token = self.0.shutdown.child_token();
             let transport = (self.0.transport.clone(), Executor::new(self.runtime_for(spec.group)));
-            let slow_nodes = self.0.slow_nodes.subscribe();
+            let unfit_nodes = self.0.unfit_nodes.subscribe();
             let group = RaftReplica::open(
                 spec,
                 (Arc::clone(&state_machine), origin),
                 transport,
-                slow_nodes,
+                unfit_nodes,
                 stop_token,
             )
             .await;
@@ -165,12 +165,11 @@ impl MultiRaft {
         next.unwrap_or_else(Handle::current)
     }
 
-    /// Sets the nodes that are too slow to lead, this one included. They get the leadership only if no other
-    /// node can take it.
-    pub fn set_slow_nodes(&self, slow: BTreeSet<NodeId>) {
-        self.0.slow_nodes.send_if_modified(|before| {
-            let changed = *before != slow;
-            *before = slow;
+    /// Sets the nodes that should not lead.
+    pub fn set_unfit_nodes(&self, unfit: UnfitNodes) {
+        self.0.unfit_nodes.send_if_modified(|before| {
+            let changed = *before != unfit;
+            *before = unfit;
             changed
         });
     }

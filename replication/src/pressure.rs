@@ -82,6 +82,11 @@ impl FollowerPressure {
         self.0.is_full.store(is_full, Ordering::Relaxed);
     }
 
+    /// The applied index of each follower that has reported recently.
+    pub(crate) fn applied_indexes(&self) -> BTreeMap<ReplicaId, u64> {
+        self.0.reports.lock().iter().map(|(&id, (_, report))| (id, report.applied_index)).collect()
+    }
+
     pub(crate) fn is_any_full(&self) -> bool {
         self.0.is_full.load(Ordering::Relaxed)
     }

@@ -269,14 +269,16 @@ pub(crate) async fn run_reconfiguration(
     loop {
         let mut pause =
             if group.is_bootstrapping() { CHECK_INTERVAL } else { CHECK_INTERVAL_SETTLED };
-        symptoms.mark_unchanged();
+        let is_stuck = symptoms.borrow_and_update().is_stuck();
         let map = maps.borrow_and_update().clone();
         let placement = map.as_ref().and_then(|map| {
             let current = map.generation(group.spec().group)? == group.spec().generation;
             map.placement(group.spec().group).filter(|_| current).cloned()
         });
         history.observe(&group, placement.as_ref().and_then(|placement| placement.leader));
-        if let Some((map, placement)) = map.zip(placement)
+        if is_stuck {
+            history.replace_stuck_leader(&group).await;
+        } else if let Some((map, placement)) = map.zip(placement)
             && leadership.borrow_and_update().ready
             && !group.is_bootstrapping()
             && let Some((mut view, guard)) = observe_group(&group, &map)

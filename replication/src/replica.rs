@@ -28,7 +28,7 @@ use crate::codec::Header;
 use crate::copy::FileStart;
 use crate::copy::durability::Durability;
 use crate::failpoints::{self, GroupIncarnation, TraceEvent};
-use crate::leader_health::LeaderHealth;
+use crate::leader_health::{LeaderHealth, UnfitNodes};
 use crate::lease::{AtomicLease, LeaderLease};
 use crate::log::Log;
 use crate::network::{HeartbeatRules, RaftClients, RaftTransport};
@@ -179,7 +179,7 @@ pub struct RaftReplica {
     log: Log,
     pub(crate) durability: Arc<Durability>,
     pub(crate) ticker: Ticker,
-    pressure: pressure::FollowerPressure,
+    pub(crate) pressure: pressure::FollowerPressure,
     pub(crate) lease: Arc<AtomicLease>,
     /// The term in which this leader [pauses its heartbeats](heartbeats) now, or 0.
     paused_term: Arc<AtomicU64>,
@@ -217,7 +217,7 @@ impl RaftReplica {
         spec: ReplicaSpec,
         (state_machine, origin): (Arc<dyn StateMachine>, Option<&Origin>),
         (transport, executor): (RaftTransport, Executor),
-        slow_nodes: watch::Receiver<BTreeSet<NodeId>>,
+        unfit_nodes: watch::Receiver<UnfitNodes>,
         stop_token: CancellationToken,
     ) -> Arc<Self> {
         let initial = origin.map(reshape::initial_state);
@@ -225,7 +225,7 @@ impl RaftReplica {
         let pressure = pressure::FollowerPressure::default();
         let ticker = transport.peers.ticker();
         let lease = Arc::new(AtomicLease::new(Instant::now()));
-        let health = LeaderHealth::new(slow_nodes, Instant::now());
+        let health = LeaderHealth::new(unfit_nodes, Instant::now());
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
         let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine), initial);
         let durability = Arc::new(Durability::new(applier.clone()));

@@ -79,6 +79,9 @@ pub struct Observed {
     /// Members without a working connection. This is known seconds before they are no longer `alive`, but is too
     /// unreliable to move data.
     pub disconnected: BTreeSet<NodeId>,
+    /// True if some running members cannot rely on their link. Nothing is balanced then: a move or a reshape might need that
+    /// link, and leaders avoid it regardless of the plan.
+    pub has_broken_links: bool,
     /// Members that are slow.
     pub slow: BTreeSet<NodeId>,
     /// Slow members that are not expected to recover soon.
@@ -161,7 +164,7 @@ fn plan_on_ring(
         .or_else(|| leaders::assign_leader(&load))
         .or_else(|| replica_count::enforce_minimum(&load));
     // A reshape takes a moment, and a change of a parent would cancel it.
-    if repair.is_some() || !map.partitioning.reshapes.is_empty() {
+    if repair.is_some() || !map.partitioning.reshapes.is_empty() || observed.has_broken_links {
         return repair;
     }
     None.or_else(|| balance::spread_over_zones(&load))

@@ -92,6 +92,8 @@ pub enum Feature {
     LaterWrites,
     /// The master in the cluster map.
     OneMaster,
+    /// Faults of links in gossip, and gossip over peer connections.
+    Links,
     /// Changes of the number of replicas and of its minimum.
     ReplicaChanges,
     /// Cursors of `SCAN` below 2^53.
@@ -118,7 +120,6 @@ impl Feature {
             | Self::Persistence
             | Self::OneServer
             | Self::KeyMoves => ClusterVersion(2),
-            Self::DiskLoad => ClusterVersion(4),
             Self::Retiring
             | Self::TimeReset
             | Self::WholeRuns
@@ -126,7 +127,9 @@ impl Feature {
             | Self::Excerpts
             | Self::OneMaster
             | Self::ReplicaChanges => ClusterVersion(3),
-            Self::ShortCursors | Self::ManyArguments => ClusterVersion(4),
+            Self::DiskLoad | Self::Links | Self::ShortCursors | Self::ManyArguments => {
+                ClusterVersion(4)
+            }
         }
     }
 
@@ -155,6 +158,7 @@ impl Feature {
             Self::Retiring => "a recovery with live replicas",
             Self::WholeRuns => "a forwarded command for a whole partition",
             Self::OneMaster => "one master",
+            Self::Links => "a report about links",
             Self::TimeReset => "a step back of the time",
             Self::ReplicaChanges => "a change of the number of replicas",
         }

@@ -133,6 +133,7 @@ fn meta(number: u16) -> NodeMeta {
         state: MemberState::Active,
         slow_since_ms: None,
         has_failed_disk: false,
+        links: Default::default(),
     }
 }
 

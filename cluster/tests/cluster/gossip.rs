@@ -29,6 +29,7 @@ pub(crate) fn meta(name: &str) -> NodeMeta {
         state: MemberState::Active,
         slow_since_ms: None,
         has_failed_disk: false,
+        links: Default::default(),
     }
 }
 

@@ -225,6 +225,7 @@ async fn gossip(net: &Memory, node: u16) -> Gossip {
         state: MemberState::Active,
         slow_since_ms: None,
         has_failed_disk: false,
+        links: Default::default(),
     };
     Gossip::start(Arc::new(net.clone()), config, meta).await.unwrap()
 }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::admin::availability::Availability;
 use crate::admin::context::AdminContext;
+use crate::admin::links;
 use crate::admin::persistence;
 use crate::admin::risks::Tolerance;
 use crate::admin::status;
@@ -71,6 +72,7 @@ pub(crate) fn not_ready(core: &AdminContext) -> Vec<String> {
     if !reaches_controller(core) && !reaches_majority(core, &map) {
         reasons.push("this node reaches neither the controller leader nor a majority".to_owned());
     }
+    reasons.extend(links::unreached_leader(core, &map));
     reasons.extend(status::too_few_members(&map));
     let Availability { leaderless, stalled, .. } = observe(core, &map);
     reasons.extend(leaderless.iter().map(|id| format!("partition {id} has no known leader")));

@@ -5,6 +5,7 @@ mod completeness;
 use std::collections::{BTreeMap, BTreeSet};
 
 use scatterhoard_api as api;
+use scatterhoard_cluster::LinkFault;
 use scatterhoard_replication::RaftReplica;
 use scatterhoard_ring::{
     ClusterMap, Feature, GroupId, LeaderReport, Member, MemberState, NodeId, PartitionId,
@@ -20,6 +21,7 @@ use crate::admin::availability::Availability;
 use crate::admin::balance;
 use crate::admin::context::AdminContext;
 use crate::admin::hit_ratio;
+use crate::admin::links;
 use crate::admin::partitioning;
 use crate::admin::persistence;
 use crate::admin::readiness;
@@ -190,6 +192,8 @@ fn facts(
         too_few_members: too_few_members(map),
         full_count: full.count(),
         full_members: names(&|member| memory::is_full(&view, member.node)),
+        broken_links: links::describe(core, map, LinkFault::Broken, &BTreeSet::new()),
+        blocked_udp: links::describe(core, map, LinkFault::NoUdp, &BTreeSet::new()),
         failed_members: names(&|member| !is_responsive(core, member.node)),
         failed_disks: names(&|member| failed_disks.contains(&member.node)),
         time_ahead: risks::time_ahead(core),

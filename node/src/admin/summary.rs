@@ -35,6 +35,9 @@ pub(super) struct Facts {
     /// Partitions that reject writes because the memory of these members is used up.
     pub(super) full_count: usize,
     pub(super) full_members: Vec<String>,
+    /// Descriptions of the links between running members that do not work, and of those without UDP.
+    pub(super) broken_links: Option<String>,
+    pub(super) blocked_udp: Option<String>,
     pub(super) failed_members: Vec<String>,
     /// Members whose disks fail or hang.
     pub(super) failed_disks: Vec<String>,
@@ -54,8 +57,22 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// The most severe problem, or that there is none.
+    /// The most severe problem, or that there is none. A fault of the network is always named: it may cause the others.
     pub(super) fn summary(&self) -> Summary {
+        let other = self.summary_without_network();
+        let Some(fault) = self.broken_links.as_ref().or(self.blocked_udp.as_ref()) else {
+            return other;
+        };
+        let text = format!("Check the network: {fault}.");
+        // With a broken link, a warning could wrongly say that all requests are served.
+        if other.level == Level::Ok || other.level == Level::Warning && self.broken_links.is_some()
+        {
+            return Summary { level: Level::Warning, text, command: None };
+        }
+        Summary { text: format!("{} {text}", other.text), ..other }
+    }
+
+    fn summary_without_network(&self) -> Summary {
         if let Some((text, command)) = self.failing_requests() {
             let command = Some(command.to_owned());
             return Summary { level: Level::Critical, text, command };

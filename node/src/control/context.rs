@@ -16,6 +16,7 @@ use crate::control::failed_replicas::FailedReplicas;
 use crate::control::founders::Founders;
 use crate::control::health::HealthMonitor;
 use crate::control::join_list::JoinList;
+use crate::control::links::OwnLinks;
 use crate::control::recovery::Recovery;
 use crate::control::reshape::Reshapes;
 use crate::control::state_file::StateDir;
@@ -35,6 +36,7 @@ pub(crate) struct ControlContext {
     /// From the start of the membership until the shutdown.
     pub(crate) gossip: Mutex<Option<Gossip>>,
     pub(crate) health: HealthMonitor,
+    pub(crate) links: OwnLinks,
     /// Reports of the partition leaders, for the controller.
     pub(crate) leader_reports: LeaderReportStore,
     /// State of local replicas whose Raft core has failed.
@@ -72,6 +74,7 @@ impl ControlContext {
                 Arc::clone(&invalidation.shared.standstills),
             ),
             invalidation,
+            links: OwnLinks::default(),
             leader_reports: LeaderReportStore::default(),
             failed_replicas: FailedReplicas::default(),
             leaving: AtomicBool::new(false),
@@ -103,6 +106,7 @@ impl ControlContext {
             generation: it.group.spec().generation,
             term: it.group.leadership().borrow().term,
         };
+        let links = self.shared.allows(Feature::Links).then(|| self.links.lock().clone());
         NodeMeta {
             name: self.shared.name.clone(),
             zone: self.shared.config.zone.clone(),
@@ -119,6 +123,7 @@ impl ControlContext {
             slow_since_ms: self.health.slow_since().map(UnixMillis::millis),
             has_failed_disk: self.shared.allows(Feature::Retiring)
                 && persistence::has_failed_disk(&self.partitions),
+            links: links.unwrap_or_default(),
         }
     }
 }

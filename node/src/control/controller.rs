@@ -21,6 +21,7 @@ use tracing::{info, warn};
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::health;
+use crate::control::links;
 use crate::control::messages::ReportRequest;
 use crate::partition::memory;
 use crate::peer::request::{Request as _, member_target};
@@ -213,6 +214,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             alive,
             known,
             disconnected,
+            has_broken_links: !links::graph(core, &map).is_complete(),
             slow,
             slow_for_long,
             failed_disks: health::members_with_failed_disks(core),

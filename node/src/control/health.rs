@@ -17,7 +17,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use scatterhoard_cluster::Ticker;
 use scatterhoard_replication::failpoints::{self, TraceEvent};
-use scatterhoard_replication::{RaftTimers, SlowNodeDetector, Standstills};
+use scatterhoard_replication::{RaftTimers, SlowNodeDetector, Standstills, UnfitNodes};
 use scatterhoard_ring::{ClusterMap, Member, NodeId};
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
@@ -25,6 +25,7 @@ use tracing::{info, warn};
 
 use crate::clock::WallClock as _;
 use crate::control::context::ControlContext;
+use crate::control::links;
 use crate::control::messages::ClockRequest;
 use crate::partition::persistence;
 use crate::peer::request::{Request as _, member_target};
@@ -207,7 +208,8 @@ pub(crate) fn members_slow_for(core: &ControlContext, time_min: Duration) -> BTr
 
 /// The members that should not get a leadership now. If this node is among them, it transfers its leaderships to others:
 /// only to those that are known not to have the same problem.
-fn unfit_leaders(core: &ControlContext, map: &ClusterMap) -> BTreeSet<NodeId> {
+fn unfit_leaders(core: &ControlContext, map: &ClusterMap) -> UnfitNodes {
+    let poorly_linked = links::poorly_linked_voters(core, map);
     let mut unfit = members_slow_for(core, Duration::ZERO);
     let state = core.health.0.lock();
     let is_healthy = |node: &NodeId| {
@@ -217,10 +219,10 @@ fn unfit_leaders(core: &ControlContext, map: &ClusterMap) -> BTreeSet<NodeId> {
             .is_some_and(|&at| state.degraded_since.is_none_or(|since| at >= since))
     };
     unfit.extend(map.members.keys().filter(|node| **node != core.shared.node && !is_healthy(node)));
-    unfit
+    UnfitNodes { slow: unfit, poorly_linked }
 }
 
-/// Measures the delay of the event loop until shutdown, and passes the slow members on to the local replicas.
+/// Measures the delay of the event loop until shutdown, and passes the unfit members on to the local replicas.
 pub(crate) async fn watch_event_loop(core: Arc<ControlContext>) {
     let mut suspect_until = Instant::now();
     loop {
@@ -259,7 +261,7 @@ pub(crate) async fn watch_event_loop(core: Arc<ControlContext>) {
             }
         }
         observe(&core, (delay, limit), |it| it.observe_loop(now, delay, limit));
-        core.partitions.groups.set_slow_nodes(unfit_leaders(&core, &map));
+        core.partitions.groups.set_unfit_nodes(unfit_leaders(&core, &map));
     }
 }
 

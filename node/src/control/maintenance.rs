@@ -112,7 +112,9 @@ fn needs_expiry(partition: &Partition) -> bool {
 async fn fetch_newer_map(core: &ControlContext) {
     let Some(ours) = core.shared.cluster_map.newest() else { return };
     let view = Arc::clone(&core.partitions.views.borrow());
-    let newest = view.alive.values().max_by_key(|node| node.meta.epoch);
+    let reachable =
+        view.alive.iter().filter(|(node, _)| !core.shared.peers.is_unresponsive(**node));
+    let newest = reachable.map(|(_, live)| live).max_by_key(|node| node.meta.epoch);
     let Some(node) = newest.filter(|node| node.meta.epoch > ours.epoch) else { return };
     fetch_map(core, node.meta.endpoints.peer).await;
 }

@@ -32,6 +32,7 @@ use crate::control::clock_sync;
 use crate::control::conf_record;
 use crate::control::context::ControlContext;
 use crate::control::join_list::Addresses;
+use crate::control::links;
 use crate::control::messages::{DiscoverRequest, FetchMapRequest, JoinRequest, JoinResponse};
 use crate::control::state_file::{self, KnownMembers};
 use crate::control::takeover;
@@ -498,9 +499,11 @@ pub(super) async fn start_membership(
     core.shared.cluster_map.adopt(Arc::clone(map));
     let start = || {
         let (net, maps) = (Arc::clone(&core.shared.net), core.shared.cluster_map.subscribe());
-        Gossip::start_with_encryption(net, config.clone(), core.node_meta(), move || {
+        let encrypts = move || {
             maps.borrow().as_ref().is_some_and(|map| map.versions.allows(Feature::EncryptedGossip))
-        })
+        };
+        let tunnel = Some(links::tunnel(&core.shared));
+        Gossip::start_with_tunnel(net, config.clone(), core.node_meta(), encrypts, tunnel)
     };
     let gossip = bind::bind(core.shared.config.peer, start).await?;
     let mut views = gossip.views();

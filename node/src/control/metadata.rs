@@ -155,10 +155,8 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
         MetadataAction::SetUsers { replaces, encoded } => MapChange::SetUsers { replaces, encoded },
         MetadataAction::SetPersistence(mode) => MapChange::SetPersistence { mode },
         MetadataAction::SetMaster { replaces, node } => {
-            // Otherwise two nodes that do not reach each other would replace each other for ever.
             let map = core.shared.cluster_map.newest().ok_or(MetadataError::NotDone)?;
-            if replaces.is_some_and(|it| liveness::usable_members(&core.shared, &map).contains(&it))
-            {
+            if !liveness::may_become_master(core, &map, node) {
                 return Err(MetadataError::Conflict);
             }
             MapChange::SetMaster { replaces, node }

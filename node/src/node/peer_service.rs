@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use scatterhoard_cluster::{Caller, Responder, Service};
 use scatterhoard_replication::MultiRaft;
-use scatterhoard_ring::NodeId;
 
 use crate::admin::inspect;
 use crate::control::clock_sync;
@@ -13,6 +12,7 @@ use crate::control::controller;
 use crate::control::controller_client;
 use crate::control::failed_replicas;
 use crate::control::join_requests;
+use crate::control::links;
 use crate::control::maintenance;
 use crate::control::messages::{
     ClockRequest, FetchMapRequest, NodeEndedRequest, RecoverControllerRequest, ReplicaInfoRequest,
@@ -53,7 +53,7 @@ impl Service for PeerService {
         let Some(kind) = RequestKind::from_number(kind) else {
             return reply.refuse("unknown message kind");
         };
-        self.handle_request(caller.node, Incoming { kind, body, responder: reply });
+        self.handle_request(caller, Incoming { kind, body, responder: reply });
     }
 
     fn connection_closed(&self, connection: u64) {
@@ -63,7 +63,8 @@ impl Service for PeerService {
 
 impl PeerService {
     #[expect(clippy::too_many_lines, reason = "one short arm per kind")]
-    fn handle_request(&self, from: NodeId, request: Incoming) {
+    fn handle_request(&self, caller: Caller, request: Incoming) {
+        let from = caller.node;
         let (core, tasks) = (Arc::clone(&self.0), &self.0.shared.tasks);
         match request.kind {
             RequestKind::Discover => {
@@ -109,6 +110,7 @@ impl PeerService {
             RequestKind::Seal => request.answer_later(tasks, |it| async move {
                 reshape::receive_report(&core.control, it).await;
             }),
+            RequestKind::Gossip => links::receive_gossip(&core.control, caller, request),
             RequestKind::Clock => {
                 request.answer(|ClockRequest| clock_sync::handle_request(&core.control))
             }

@@ -41,6 +41,8 @@ request_kinds! {
     Forward = 0x26,
     /// Requests the wall time and the health of a node.
     Clock = 0x27,
+    /// A datagram of gossip, if UDP is blocked. The response is the next one.
+    Gossip = 0x4f,
     /// A keyspace command, for the partitions that the target leads.
     Keyspace = 0x28,
     /// Requests a node's replica information, and when it last saw each member.

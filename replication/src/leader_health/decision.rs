@@ -6,6 +6,8 @@ use scatterhoard_ring::ReplicaId;
 
 use super::lease_monitor::LeaseStatus;
 use super::slow_node::NodeHealth;
+use super::stuck::STUCK_MIN;
+use crate::apply_lag::LAG_MAX;
 
 /// Pause after a leadership transfer before the next attempt.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(2);
@@ -53,7 +55,9 @@ pub(super) struct Leader {
 pub(crate) struct Symptoms {
     pub(super) role: Role,
     pub(super) lease: LeaseStatus,
-    pub(super) is_node_slow: bool,
+    pub(super) is_node_unfit: bool,
+    /// Time for which it has applied nothing, although a follower is ahead.
+    pub(super) stuck_for: Duration,
 }
 
 /// The role of the local replica.
@@ -86,7 +90,7 @@ pub(super) struct Silence {
     /// Position among the candidates, from 0. `None` if this replica is not a voter that follows a leader: an election
     /// in progress must not be interrupted by another one, however slow the network is.
     pub(super) rank: Option<u32>,
-    pub(super) is_node_slow: bool,
+    pub(super) is_node_unfit: bool,
     /// True if a voter other than this one and the last leader is on a node that is not slow.
     pub(super) has_healthy_candidate: bool,
     /// True if this replica has rejected a candidate during the silence, because its log is behind.
@@ -111,13 +115,24 @@ pub(crate) enum Action {
 }
 
 impl Symptoms {
+    /// Returns true if this replica leads, but hangs in an entry. One that already serves gets much more time: a transfer
+    /// would leave the client of a long command without its reply.
+    pub(crate) fn is_stuck(self) -> bool {
+        match self.role {
+            Role::Follower => false,
+            Role::NewLeader => self.stuck_for >= STUCK_MIN,
+            Role::Leader { .. } => self.stuck_for >= LAG_MAX,
+        }
+    }
+
     /// Returns true if this replica leads, but any fit voter would serve better.
     pub(crate) fn needs_successor(self) -> bool {
         match self.role {
+            _ if self.is_stuck() => true,
             Role::Follower | Role::NewLeader => false,
             // Without any responses, a transfer would fail, and this replica could not lead when the network works again.
             Role::Leader { can_others_elect } => {
-                self.is_node_slow || can_others_elect && self.lease == LeaseStatus::ResponsesLate
+                self.is_node_unfit || can_others_elect && self.lease == LeaseStatus::ResponsesLate
             }
         }
     }
@@ -157,7 +172,7 @@ fn decide_as_leader(leader: Leader) -> Action {
 fn decide_in_silence(silence: Silence) -> Action {
     let until = DEFERRED_TIMEOUTS_COUNT * silence.election_timeout;
     let can_defer = silence.has_healthy_candidate && !silence.has_outdated_candidate;
-    if silence.is_node_slow && can_defer && silence.duration < until {
+    if silence.is_node_unfit && can_defer && silence.duration < until {
         return Action::DeferElections { until };
     }
     let Some(rank) = silence.rank else { return Action::Keep };
@@ -180,7 +195,7 @@ mod tests {
     const PLANNED: ReplicaId = ReplicaId::new(3);
 
     fn leader(role: Role, lease: LeaseStatus) -> Leader {
-        Leader { symptoms: Symptoms { role, lease, is_node_slow: false }, ..Leader::default() }
+        Leader { symptoms: Symptoms { role, lease, ..Symptoms::default() }, ..Leader::default() }
     }
 
     fn ready(lease: LeaseStatus) -> Leader {
@@ -194,7 +209,7 @@ mod tests {
 
     impl Leader {
         fn slow(self) -> Self {
-            Self { symptoms: Symptoms { is_node_slow: true, ..self.symptoms }, ..self }
+            Self { symptoms: Symptoms { is_node_unfit: true, ..self.symptoms }, ..self }
         }
 
         fn expired(self, event_loop: NodeHealth) -> Self {
@@ -259,11 +274,11 @@ mod tests {
             duration: 899 * MS,
             election_timeout: 450 * MS,
             rank: Some(1),
-            is_node_slow: false,
+            is_node_unfit: false,
             has_healthy_candidate: true,
             has_outdated_candidate: false,
         };
-        let slow = Silence { is_node_slow: true, ..second };
+        let slow = Silence { is_node_unfit: true, ..second };
         let (elect, defer) =
             (|ms: u32| Elect { after: ms * MS }, DeferElections { until: 900 * MS });
         let table = [

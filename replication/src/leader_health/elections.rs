@@ -4,7 +4,6 @@
 //! writes. So it only repeats elections without a winner, and ends a failed transfer.
 //! Safety does not depend on either timer: a voter rejects candidates until its own lease has expired.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +33,7 @@ impl RaftReplica {
 
     /// Starts and defers elections by this replica. Runs until the replica stops.
     pub(crate) async fn control_elections(self: Arc<Self>) {
-        let (mut changes, mut slow_nodes) = (self.role.clone(), self.health.slow_nodes.clone());
+        let (mut changes, mut unfit_nodes) = (self.role.clone(), self.health.unfit_nodes.clone());
         let lease = Duration::from_millis(self.spec().timers.election_ms_max.into());
         let retry_interval = self.spec().timers.heartbeat();
         let (mut was_leader, mut last_leader) = (false, None);
@@ -49,14 +48,16 @@ impl RaftReplica {
                     self.record_leader_contact();
                 }
                 (was_leader, last_leader) = (is_leader, metrics.current_leader.or(last_leader));
-                let slow = slow_nodes.borrow_and_update();
+                let unfit = unfit_nodes.borrow_and_update();
+                let is_unfit = |node| unfit.contains(self.spec().group, node);
                 let (now, contact) = (Instant::now(), *self.health.leader_contact.lock());
                 let silence = Silence {
                     duration: now.saturating_duration_since(contact),
                     election_timeout: lease,
                     rank: candidate_rank(&metrics),
-                    is_node_slow: slow.contains(&self.spec().node),
-                    has_healthy_candidate: has_healthy_candidate(&metrics, last_leader, &slow),
+                    // A leader defers nothing: only its election ends a transfer whose result does not reach it.
+                    is_node_unfit: !is_leader && is_unfit(self.spec().node),
+                    has_healthy_candidate: has_healthy_candidate(&metrics, last_leader, is_unfit),
                     has_outdated_candidate: rejected_at.is_some_and(|at| at > contact),
                 };
                 (silence, now, contact)
@@ -83,7 +84,7 @@ impl RaftReplica {
                 biased;
                 () = self.stop_token().cancelled() => return,
                 changed = changes.changed() => if changed.is_err() { return },
-                changed = slow_nodes.changed() => if changed.is_err() { break },
+                changed = unfit_nodes.changed() => if changed.is_err() { break },
                 () = self.health.outdated_candidate.notified() => rejected_at = Some(Instant::now()),
                 () = tokio::time::sleep_until(wake_at.unwrap_or(now)), if wake_at.is_some() => {}
             }
@@ -103,14 +104,14 @@ fn schedule(silence: Silence, contact: Instant, retry_at: Instant) -> (bool, Opt
     }
 }
 
-/// Returns true if another voter, on a node that is not slow, can replace the last leader.
+/// Returns true if another voter, on a fit node, can replace the last leader.
 fn has_healthy_candidate(
     metrics: &RaftServerMetrics<Types>,
     last_leader: Option<ReplicaId>,
-    slow_nodes: &BTreeSet<NodeId>,
+    is_unfit: impl Fn(NodeId) -> bool,
 ) -> bool {
     let membership = metrics.membership_config.membership();
-    let is_healthy = |id| membership.get_node(&id).is_some_and(|it| !slow_nodes.contains(&it.node));
+    let is_healthy = |id| membership.get_node(&id).is_some_and(|it| !is_unfit(it.node));
     membership.voter_ids().any(|id| id != metrics.id && Some(id) != last_leader && is_healthy(id))
 }
 

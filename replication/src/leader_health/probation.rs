@@ -1,5 +1,5 @@
-//! Back-off for nodes and replicas that repeatedly become slow: the time that each must be healthy before
-//! it may lead. Pure.
+//! Back-off for nodes, replicas and links that fail repeatedly: the time that each must be healthy before
+//! a leadership depends on it. Pure.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const RESET_AFTER_FACTOR: u32 = 3;
 /// A probation ends after a healthy time. That doubles with each relapse, and is reset to the minimum after a long time
 /// without one.
 #[derive(Debug)]
-pub(super) struct Probation {
+pub struct Probation {
     duration_min: Duration,
     duration_max: Duration,
     /// The last relapse, and the healthy time that it requires.
@@ -22,12 +22,12 @@ pub(super) struct Probation {
 
 impl Probation {
     /// Creates an inactive probation, with the minimum and maximum of the required time.
-    pub(super) const fn new(duration_min: Duration, duration_max: Duration) -> Self {
+    pub const fn new(duration_min: Duration, duration_max: Duration) -> Self {
         Self { duration_min, duration_max, last: None, healthy_since: None }
     }
 
     /// Starts a probation. An active one starts again, but does not become longer.
-    pub(super) fn start(&mut self, now: Instant) {
+    pub fn start(&mut self, now: Instant) {
         if self.healthy_since.replace(now).is_some() {
             return;
         }
@@ -42,22 +42,23 @@ impl Probation {
     }
 
     /// Discards the healthy time so far.
-    pub(super) fn reset_timer(&mut self, now: Instant) {
+    pub fn reset_timer(&mut self, now: Instant) {
         self.healthy_since = self.healthy_since.and(Some(now));
     }
 
     /// Ends the probation if the healthy time suffices.
-    pub(super) fn observe_healthy(&mut self, now: Instant) {
+    pub fn observe_healthy(&mut self, now: Instant) {
         let required = self.duration();
         self.healthy_since.take_if(|since| now.saturating_duration_since(*since) >= required);
     }
 
-    pub(super) fn is_active(&self) -> bool {
+    /// Returns true from the start until the healthy time suffices.
+    pub fn is_active(&self) -> bool {
         self.healthy_since.is_some()
     }
 
     /// The healthy time required by the last relapse; zero if there was none.
-    pub(super) fn duration(&self) -> Duration {
+    pub fn duration(&self) -> Duration {
         self.last.map_or(Duration::ZERO, |(_, length)| length)
     }
 }

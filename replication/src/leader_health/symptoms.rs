@@ -41,11 +41,21 @@ impl RaftReplica {
             (true, false) => Role::NewLeader,
             (true, true) => Role::Leader { can_others_elect: self.can_others_elect() },
         };
-        let is_node_slow = self.health.slow_nodes.borrow().contains(&spec.node);
-        let symptoms = Symptoms { role, lease, is_node_slow };
+        let is_node_unfit = self.health.unfit_nodes.borrow().contains(spec.group, spec.node);
+        let stuck_for = if leads { self.observe_applied(now) } else { Duration::ZERO };
+        let symptoms = Symptoms { role, lease, is_node_unfit, stuck_for };
         self.health.symptoms.send_if_modified(|before| {
             std::mem::replace(before, symptoms).needs_successor() != symptoms.needs_successor()
         });
+    }
+
+    /// Compares the applied indexes of all replicas. Returns the time for which this one has been stuck.
+    fn observe_applied(&self, now: Instant) -> Duration {
+        let mut applied = self.pressure.applied_indexes();
+        applied.insert(self.spec().replica, self.applied_index());
+        let mut stuck = self.health.stuck.lock();
+        stuck.observe(now, &applied);
+        stuck.stuck_for(now, self.spec().replica)
     }
 
     /// Returns true if the other voters that respond are a majority.

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::decision::{Action, Leader, Observations, Successors, decide};
+use super::stuck::STUCK_MIN;
 use super::symptoms::response_age;
 use crate::failpoints::{self, TraceEvent};
 use crate::raft::Types;
@@ -43,7 +44,7 @@ impl LeaderHistory {
         }
     }
 
-    /// Returns the action of a ready leader with these successors. A transfer counts as started.
+    /// Returns the action of a leader with these successors. A transfer counts as started.
     pub(crate) fn next_action(&mut self, group: &RaftReplica, successors: Successors) -> Action {
         let (term, now) = (group.leader_state().term, Instant::now());
         self.led.take_if(|(led, _)| *led != term);
@@ -61,6 +62,18 @@ impl LeaderHistory {
             self.transferred_at = Some(now);
         }
         action
+    }
+
+    /// Transfers the leadership of a stuck leader to a voter that has applied its whole log. Even a slow one serves better.
+    pub(crate) async fn replace_stuck_leader(&mut self, group: &RaftReplica) {
+        let last_index = group.raft().metrics().borrow_watched().last_log_index;
+        let applied = group.pressure.applied_indexes();
+        let is_done = |id: &ReplicaId| applied.get(id).copied() >= last_index;
+        let fit = group.members().voters.into_iter().find(is_done);
+        if let Action::Transfer(to) = self.next_action(group, Successors { fit, planned: None }) {
+            warn!(group = %group.spec().group, "the leader hangs in an entry that others have applied");
+            group.transfer_leadership(Some(to)).await;
+        }
     }
 }
 
@@ -129,18 +142,18 @@ impl RaftReplica {
         Some(Targets { term: metrics.current_term, first, second })
     }
 
-    /// The other voters that should not get the leadership from this leader: their node is slow, they are on
+    /// The other voters that should not get the leadership from this leader: their node is unfit, they are stuck or on
     /// probation, or they have not responded recently.
     pub(crate) fn unfit_voters(&self, metrics: &RaftMetrics<Types>) -> BTreeSet<ReplicaId> {
         // Lock order: metrics before followers, as everywhere.
-        let (slow_nodes, followers) =
-            (self.health.slow_nodes.borrow(), self.health.followers.lock());
+        let (unfit_nodes, followers) =
+            (self.health.unfit_nodes.borrow(), self.health.followers.lock());
         let membership = metrics.membership_config.membership();
         let others = || membership.voter_ids().filter(|&id| id != self.spec().replica);
-        let is_slow = |id| {
-            membership
-                .get_node(&id)
-                .is_some_and(|replica_node| slow_nodes.contains(&replica_node.node))
+        let has_unfit_node = |id| {
+            membership.get_node(&id).is_some_and(|replica_node| {
+                unfit_nodes.contains(self.spec().group, replica_node.node)
+            })
         };
         let age = |id| response_age(metrics, id);
         let mut age_max = self.spec().timers.round_trip_max();
@@ -149,8 +162,11 @@ impl RaftReplica {
             age_max += others().filter_map(age).min().unwrap_or_default();
         }
         let is_silent = |id| age(id).is_none_or(|age| age > age_max);
+        let is_stuck = |id| self.health.stuck.lock().stuck_for(Instant::now(), id) >= STUCK_MIN;
         others()
-            .filter(|&id| is_slow(id) || followers.is_on_probation(id) || is_silent(id))
+            .filter(|&id| {
+                has_unfit_node(id) || is_stuck(id) || followers.is_on_probation(id) || is_silent(id)
+            })
             .collect()
     }
 }

@@ -212,7 +212,8 @@ impl TestGroup {
 
     fn set_slow(&self, nodes: &[u64]) {
         for (multi_raft, _) in &self.nodes {
-            multi_raft.set_slow_nodes(nodes.iter().copied().map(NodeId::new).collect());
+            let slow = nodes.iter().copied().map(NodeId::new).collect();
+            multi_raft.set_unfit_nodes(crate::UnfitNodes { slow, ..Default::default() });
         }
     }
 

@@ -76,7 +76,7 @@ impl AppHost {
     async fn run(self: Rc<Self>) -> turmoil::Result {
         let (calls, syscalls) = mpsc::unbounded_channel();
         self.syscalls.replace(Some(calls));
-        kernel::run(syscalls, self.seed, Rc::default()).await;
+        kernel::run(syscalls, self.seed, Rc::default(), Rc::default()).await;
         std::future::pending().await
     }
 

@@ -35,6 +35,7 @@ use super::SimClock;
 use super::application::{App, AppHost};
 use super::client::{Client, CommandResult, Port};
 use super::clock::set_elapsed;
+use super::firewall::Traffic;
 use super::host::{Host, PEER, ProcessState};
 use super::invariants::{Coverage, Invariants, ProcessId};
 use super::links::Links;
@@ -356,6 +357,16 @@ impl Cluster {
         self.links.cut(&self.sim, [way]);
     }
 
+    /// Drops one kind of traffic from some nodes to others, until [`Self::heal`].
+    pub fn block(&mut self, traffic: Traffic, sources: &[usize], targets: &[usize]) {
+        self.record_event(format!("block {traffic:?} from {sources:?} to {targets:?}"));
+        for &source in sources {
+            for &target in targets.iter().filter(|&&target| target != source) {
+                self.host(source).firewall.block(traffic, self.host(target).ip);
+            }
+        }
+    }
+
     /// Holds back all traffic between a node and the others until [`Self::heal`].
     pub fn hold(&mut self, node: usize) {
         self.record_event(format!("hold n{node}"));
@@ -385,6 +396,7 @@ impl Cluster {
         for host in &self.hosts {
             host.datagram_faults.duplicate_permille.set(0);
             host.datagram_faults.delay_permille.set(0);
+            host.firewall.clear();
             host.with_process(|process| process.starve(1));
         }
         (1..=self.nodes_count()).for_each(|node| self.invariants.set_starved(node, false));

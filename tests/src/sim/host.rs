@@ -16,6 +16,7 @@ use super::client::Port;
 use super::clock::SimClock;
 use super::cluster::Names;
 use super::disk::{FOLDER, SimDisk};
+use super::firewall::Firewall;
 use super::invariants::Invariants;
 use super::kernel::{self, DatagramFaults, HostNet, Syscall};
 use super::process::{Channels, Process};
@@ -51,6 +52,7 @@ pub(super) struct Host {
     pub(super) ip: IpAddr,
     pub(super) clock: Arc<SimClock>,
     pub(super) datagram_faults: Rc<DatagramFaults>,
+    pub(super) firewall: Rc<Firewall>,
     /// Files that outlive the host's processes.
     pub(super) state_dir: Arc<SimStateDir>,
     disk: RefCell<Option<SimDisk>>,
@@ -98,6 +100,7 @@ impl Host {
             ip,
             clock: Arc::default(),
             datagram_faults: Rc::default(),
+            firewall: Rc::default(),
             state_dir: Arc::default(),
             disk: RefCell::new(config.data_dir.is_some().then(|| SimDisk::new(seed))),
             names,
@@ -172,7 +175,13 @@ impl Host {
     pub(super) async fn run(self: Rc<Self>) -> turmoil::Result {
         let (calls, syscalls) = mpsc::unbounded_channel();
         self.syscalls.replace(Some(calls));
-        kernel::run(syscalls, self.seed, Rc::clone(&self.datagram_faults)).await;
+        kernel::run(
+            syscalls,
+            self.seed,
+            Rc::clone(&self.datagram_faults),
+            Rc::clone(&self.firewall),
+        )
+        .await;
         std::future::pending().await
     }
 

@@ -24,6 +24,7 @@ use tokio::time::Instant;
 use turmoil::net::{TcpListener, TcpStream, UdpSocket};
 
 use super::cluster::Names;
+use super::firewall::{Firewall, Traffic};
 
 /// Buffer size of a socket in bytes, for each direction.
 const SOCKET_BYTES: usize = 256 << 10;
@@ -62,6 +63,7 @@ pub(super) async fn run(
     mut calls: mpsc::UnboundedReceiver<Syscall>,
     seed: u64,
     datagram_faults: Rc<DatagramFaults>,
+    firewall: Rc<Firewall>,
 ) {
     let mut seeds = StdRng::seed_from_u64(seed);
     while let Some(call) = calls.recv().await {
@@ -76,13 +78,22 @@ pub(super) async fn run(
                 });
                 let _gone = reply.send(answer);
             }
+            Syscall::Connect(addr, reply) if firewall.blocks(Traffic::Tcp, addr.ip()) => {
+                let _gone = reply.send(Err(io::ErrorKind::TimedOut.into()));
+            }
             Syscall::Connect(addr, mut reply) => {
+                let firewall = Rc::clone(&firewall);
+                let open = move |stream| {
+                    let (socket, relay) = socket(stream);
+                    spawn_local(firewall.guard(addr.ip(), relay));
+                    socket
+                };
                 spawn_local(async move {
                     tokio::select! {
                         biased;
                         () = reply.closed() => {}
                         connected = connect(addr) => {
-                            let _gone = reply.send(connected.map(socket));
+                            let _gone = reply.send(connected.map(open));
                         }
                     }
                 });
@@ -93,7 +104,12 @@ pub(super) async fn run(
                     let (sender, sent) = mpsc::unbounded_channel();
                     let (arrived, receiver) = mpsc::channel(WAITING_COUNT_MAX);
                     let rng = StdRng::seed_from_u64(seeds.random());
-                    let post = Post { socket, rng, datagram_faults: Rc::clone(&datagram_faults) };
+                    let post = Post {
+                        socket,
+                        rng,
+                        datagram_faults: Rc::clone(&datagram_faults),
+                        firewall: Rc::clone(&firewall),
+                    };
                     spawn_local(post.run(sent, arrived));
                     Ok(DatagramSocket { sender, receiver: Mutex::new(receiver), addr })
                 });
@@ -127,7 +143,9 @@ async fn accept(listener: TcpListener, accepted: mpsc::Sender<(Socket, SocketAdd
                 Err(_) => continue,
             },
         };
-        if accepted.send((socket(stream), from)).await.is_err() {
+        let (socket, relay) = socket(stream);
+        spawn_local(relay);
+        if accepted.send((socket, from)).await.is_err() {
             return;
         }
     }
@@ -140,11 +158,11 @@ pub(super) struct Socket {
     _open: oneshot::Sender<()>,
 }
 
-fn socket(stream: TcpStream) -> Socket {
+/// Returns the socket, and the task that carries its bytes.
+fn socket(stream: TcpStream) -> (Socket, impl Future<Output = ()>) {
     let (local, remote) = tokio::io::duplex(SOCKET_BYTES);
     let (open, closed) = oneshot::channel();
-    spawn_local(relay(stream, local, closed));
-    Socket { stream: remote, _open: open }
+    (Socket { stream: remote, _open: open }, relay(stream, local, closed))
 }
 
 /// Copies bytes between the network and a process until either side closes. Data that the process wrote
@@ -196,6 +214,7 @@ struct Post {
     socket: UdpSocket,
     rng: StdRng,
     datagram_faults: Rc<DatagramFaults>,
+    firewall: Rc<Firewall>,
 }
 
 type QueuedDatagram = (Vec<u8>, SocketAddr);
@@ -233,6 +252,9 @@ impl Post {
         (bytes, to): QueuedDatagram,
         later: &mpsc::UnboundedSender<QueuedDatagram>,
     ) {
+        if self.firewall.blocks(Traffic::Udp, to.ip()) {
+            return;
+        }
         let late = self.rng.random_range(0..1000) < self.datagram_faults.delay_permille.get();
         let twice = self.rng.random_range(0..1000) < self.datagram_faults.duplicate_permille.get();
         let pause = Duration::from_millis(self.rng.random_range(1..DELAY_MS_MAX));

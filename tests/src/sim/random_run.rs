@@ -4,6 +4,7 @@
 //! The seed selects each setting independently. Faults stay within the product's guarantees: a host may lose its
 //! memory only while other copies have its data. All other faults occur without this condition, and concurrently.
 
+mod broken_links;
 mod combined;
 mod delays;
 mod faults;
@@ -151,6 +152,7 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     run.start_outage_clients();
     run.inject_faults();
     transactions.iter().for_each(|workload| run.hold_proposers(workload));
+    run.plan.broken_links.into_iter().for_each(|fault| run.break_links(fault));
     run.shared.phase.set(Phase::Stopped);
     for client in &running {
         run.cluster.wait_task(client);

@@ -175,6 +175,39 @@ fn a_follower_that_is_far_behind_in_applying_is_not_elected() {
 }
 
 #[test]
+fn a_follower_that_hangs_with_the_newest_log_replicates_it_and_hands_over() {
+    let mut cluster = Cluster::builder(3).partitions(1).build(3217);
+    let (leader, stuck) = with_sorted_set(&mut cluster);
+    let other = stuck % 3 + 1;
+    cluster.hold_tasks_at(stuck, Failpoint::DuringLongWork);
+    cluster.split(&[leader], &[other]);
+    assert_eq!(send(&mut cluster, (leader, 1), "ZUNIONSTORE {t}u 2 {t}z {t}z"), "20000");
+    cluster.kill(leader);
+    cluster.wait_until("a leader serves", |it| send(it, (other, 1), "ZCARD {t}u") == "20000");
+    let terms = cluster.leaders_in(1, "k");
+    cluster.wait(2 * LONG_TIME);
+    assert_eq!(cluster.leaders_in(1, "k"), terms);
+    assert_eq!(send(&mut cluster, (stuck, 1), "INCR n"), "1");
+    cluster.resume(stuck);
+}
+
+#[test]
+fn a_leader_that_hangs_in_an_entry_is_replaced_and_does_not_get_the_leadership_back() {
+    let mut cluster = Cluster::builder(3).partitions(1).build(3218);
+    let (stuck, follower) = with_sorted_set(&mut cluster);
+    let connection = connect(&mut cluster, stuck, 1);
+    cluster.hold_tasks_at(stuck, Failpoint::DuringLongWork);
+    cluster.send_without_reply(&connection, "ZUNIONSTORE {t}u 2 {t}z {t}z");
+    cluster.wait(55 * SECOND);
+    cluster.wait_until("another leads", |it| send(it, (follower, 1), "ZCARD {t}u") == "20000");
+    let terms = cluster.leaders_in(1, "k");
+    cluster.wait(LONG_TIME);
+    assert_eq!(cluster.leaders_in(1, "k"), terms);
+    assert_eq!(send(&mut cluster, (stuck, 1), "INCR n"), "1");
+    cluster.resume(stuck);
+}
+
+#[test]
 fn a_long_write_takes_effect_once_if_its_leader_fails_while_it_is_applied() {
     let mut cluster = Cluster::builder(3).build(3204);
     let (leader, follower) = with_sorted_set(&mut cluster);

@@ -16,6 +16,7 @@ mod forwarding;
 mod hit_ratio;
 mod key_moves;
 mod library;
+mod links;
 mod loads;
 #[cfg(feature = "full")]
 mod long_commands;

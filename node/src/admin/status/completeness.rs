@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use scatterhoard_cluster::LinkFault;
 use scatterhoard_replication::CommittedMembers;
 use scatterhoard_ring::{
     ClusterMap, GroupId, MemberState, NodeId, PartitionId, Placement, ReplicaId,
@@ -11,10 +12,12 @@ use scatterhoard_ring::{
 use super::leaders;
 use crate::admin::balance;
 use crate::admin::context::AdminContext;
+use crate::admin::links;
 use crate::admin::persistence;
 use crate::admin::readiness;
 use crate::admin::replication;
 use crate::control::health;
+use crate::control::links::graph;
 
 /// Reasons why the cluster is not ready, as seen by this node; empty if it is ready. See
 /// [`readiness::not_ready`] for the readiness of this node to serve clients.
@@ -42,15 +45,18 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
     let required = usize::from(map.settings.replicas).min(active_count);
     reasons.extend(too_few_members(&map));
     reasons.extend(controller_problem(core, &map, active_count, ignored));
-    // Slow members do not lead. Unless they are a minority, leaders stay where they are.
+    // Slow members do not lead. Unless they are a minority, leaders stay where they are. Broken links
+    // override the plan.
     let slow = health::slow_members(&core.control);
-    let is_healthy = |node| !slow.contains_key(&node) && !ignored.contains(&node);
+    let follows_plan = graph(&core.control, &map).is_complete();
+    let is_healthy = |node| follows_plan && !slow.contains_key(&node) && !ignored.contains(&node);
     let healthy = active.filter(|member| is_healthy(member.node));
     let healthy = healthy.map(|member| member.node).collect();
     let availability = readiness::observe(core, &map);
     for (&id, partition) in &map.partitions {
         let is_running = !availability.starting.contains(&id);
-        reasons.extend(is_running.then(|| leader_problem(core, &map, id, partition)).flatten());
+        let planned = partition.placement.leader_node().filter(|_| follows_plan);
+        reasons.extend(is_running.then(|| leader_problem(core, &map, id, planned)).flatten());
         reasons.extend(placement_problems(&map, id, partition, required));
         reasons.extend(is_running.then(|| partition_mismatch(core, &map, id, ignored)).flatten());
     }
@@ -67,10 +73,7 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
             reasons.push(format!("{} is not connected", member.name));
         }
     }
-    let failed_disks = &health::members_with_failed_disks(&core.control) - ignored;
-    for member in failed_disks.iter().filter_map(|node| map.members.get(node)) {
-        reasons.push(format!("the disk of {} fails or hangs", member.name));
-    }
+    reasons.extend(reported_faults(core, &map, ignored));
     reasons.extend(removed_members(core, &map, ignored));
     for addr in core.control.founders.missing(&map) {
         reasons.push(format!("{addr} has agreed to create the cluster, and has not joined yet"));
@@ -85,6 +88,19 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
     reasons.extend(balance::count_problem(&map));
     reasons.extend(balance::leaders_problem(&map, &leaders(core, &map, &availability), &healthy));
     reasons
+}
+
+/// The faults of disks and links that members report in gossip.
+fn reported_faults(
+    core: &AdminContext,
+    map: &ClusterMap,
+    ignored: &BTreeSet<NodeId>,
+) -> Vec<String> {
+    let failed_disks = &health::members_with_failed_disks(&core.control) - ignored;
+    let members = failed_disks.iter().filter_map(|node| map.members.get(node));
+    let disks = members.map(|member| format!("the disk of {} fails or hangs", member.name));
+    let faults = [LinkFault::Broken, LinkFault::Recovering].into_iter();
+    disks.chain(faults.filter_map(|fault| links::describe(core, map, fault, ignored))).collect()
 }
 
 /// Reason why writes are rejected, if there are too few nodes for them. A leaving node counts while it has
@@ -191,7 +207,7 @@ fn leader_problem(
     core: &AdminContext,
     map: &ClusterMap,
     id: PartitionId,
-    partition: &scatterhoard_ring::Partition,
+    planned: Option<NodeId>,
 ) -> Option<String> {
     match core.partitions.routing.load().leader_of(GroupId::Partition(id)) {
         Some(node) if node == core.shared.node && !has_quorum(core, id) => {
@@ -202,7 +218,7 @@ fn leader_problem(
             let is_expected = |planned: &NodeId| {
                 *planned != node && !health::slow_members(&core.control).contains_key(planned)
             };
-            let successor = partition.placement.leader_node().filter(is_expected)?;
+            let successor = planned.filter(is_expected)?;
             let successor = map.members.get(&successor).map_or("nobody", |it| &it.name);
             Some(format!("the leadership of partition {id} is being transferred to {successor}"))
         }

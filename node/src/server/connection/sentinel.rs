@@ -132,7 +132,7 @@ fn observe(core: &ServerContext, mut sentinels: Vec<Instance>) -> Option<Observa
     let shared = &core.shared;
     let map = shared.cluster_map.newest().filter(|_| shared.is_admitted())?;
     let is_alive = |it: &Member| liveness::is_alive(shared, it);
-    let usable = liveness::usable_members(shared, &map);
+    let usable = liveness::usable_members(&core.control, &map);
     let members = map.members.values().map(|it| Instance {
         is_up: usable.contains(&it.node),
         ..instance_of(shared, it, it.endpoints.any_key)
@@ -161,6 +161,7 @@ fn observe(core: &ServerContext, mut sentinels: Vec<Instance>) -> Option<Observa
         masters,
         has_majority,
         is_unserved,
+        outranks_master: liveness::outranks_master(&core.control, &map, shared.node),
     })
 }
 

@@ -98,6 +98,7 @@ fn a_reshape_needs_settled_parents_on_responsive_nodes() {
         [placement.nodes().find(|&it| Some(it) != placement.leader_node()).unwrap()].into();
     for observed in [
         Observed { defers_reshapes: true, ..fine.clone() },
+        Observed { has_broken_links: true, ..fine.clone() },
         Observed { alive: &fine.alive - &follower, ..fine.clone() },
         Observed { disconnected: follower.clone(), ..fine.clone() },
         Observed { slow: follower, ..fine.clone() },

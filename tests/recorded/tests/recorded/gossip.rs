@@ -41,6 +41,7 @@ fn meta(node: u8) -> NodeMeta {
         state: if node == 1 { MemberState::Active } else { MemberState::Leaving },
         slow_since_ms: (node == 2).then_some(1_800_000_000_000),
         has_failed_disk: false,
+        links: Default::default(),
     }
 }
 

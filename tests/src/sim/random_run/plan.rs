@@ -11,6 +11,7 @@ use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Snapshot};
 use scatterhoard_ring::{ClusterVersion, Feature};
 use scatterhoard_store::Policy;
 
+use super::broken_links::BrokenLinks;
 use super::load::{Data, LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use super::removals::Flush;
 use super::schedule::{Fault, Schedule};
@@ -42,6 +43,8 @@ pub(super) struct Plan {
     pub(super) starts_with_one: bool,
     pub(super) workloads: Workloads,
     pub(super) schedule: Schedule,
+    /// A lasting fault of the network, after all others.
+    pub(super) broken_links: Option<BrokenLinks>,
     /// If true, each fault is followed by an outage or faults of disks, and the run ends with a lasting fault.
     pub(super) has_outages: bool,
     /// If true, the number of partitions changes during all faults.
@@ -84,6 +87,7 @@ impl Plan {
             starts_with_one: settings.one_in("growth", 8) && nodes_count > 1,
             workloads,
             schedule,
+            broken_links: settings.draw("links", &BrokenLinks::CHOICES),
             has_outages,
             has_reshapes: settings.one_in("reshapes", 3),
             reshape_pause_point: points.get(rng.random_range(0..6)).copied(),

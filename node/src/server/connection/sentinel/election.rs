@@ -1,6 +1,6 @@
-//! The replacement of a lost master, with `--roles one-master`. It also runs on nodes without a Sentinel port.
+//! The replacement of a lost or unfit master, with `--roles one-master`. It also runs on nodes without a Sentinel port.
 //!
-//! A node proposes itself, and the controller accepts the first one. Nothing replaces a master that works, so it does not
+//! A node proposes itself, and the controller accepts the first one. Nothing replaces a healthy master, so it does not
 //! follow the leader of database 0, which moves back after a stall.
 
 use std::sync::Arc;
@@ -31,7 +31,8 @@ struct Candidacy {
 impl Candidacy {
     /// The leader of database 0 is first, because it forwards the fewest commands.
     fn is_due(&mut self, seen: &Observation, node: NodeId, now: Instant) -> bool {
-        self.vacant_since = seen.is_vacant().then(|| self.vacant_since.unwrap_or(now));
+        let is_needed = seen.is_vacant() || seen.outranks_master;
+        self.vacant_since = is_needed.then(|| self.vacant_since.unwrap_or(now));
         let is_turn = |since| seen.leader == Some(node) || now >= since + ELECTION_TIMEOUT;
         self.vacant_since.is_some_and(is_turn) && seen.usable(node).is_some() && !seen.is_unserved
     }

@@ -55,6 +55,8 @@ pub(super) struct Observation {
     pub(super) has_majority: bool,
     /// True if one partition has all keys, and this node reaches no leader of it. No member could then serve them.
     pub(super) is_unserved: bool,
+    /// True if the master in the cluster map is slow or poorly linked, and this node would be a better one.
+    pub(super) outranks_master: bool,
 }
 
 impl Observation {
@@ -192,6 +194,7 @@ pub(super) mod tests {
             masters: Masters::All,
             has_majority: down.len() < 2,
             is_unserved: false,
+            outranks_master: false,
         }
     }
 

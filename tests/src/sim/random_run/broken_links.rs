@@ -1,0 +1,136 @@
+//! Progress with a lasting fault of the network, while all nodes run.
+//!
+//! If the nodes of a majority of a partition's replicas reach each other, it serves; and a node that says it is ready serves
+//! all such partitions. There are two exceptions:
+//!
+//! - If no node serves all of them, the nodes stay ready, so that a load balancer keeps some.
+//! - Before the cluster version has reports about links, only the first rule holds.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rand::RngExt;
+use scatterhoard_check::history::Action;
+use scatterhoard_ring::Feature;
+
+use super::workload::KEYS;
+use super::{RandomRun, restart_exited};
+use crate::sim::{Cluster, Port, Traffic};
+
+/// Time before the first check. Gossip and the connections have then given up on a silent peer.
+const DETECTION_TIME: Duration = Duration::from_secs(4);
+
+/// A fault of the links of one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BrokenLinks {
+    /// The link to one other node is cut.
+    Single,
+    /// Its packets to one other node are lost.
+    OneWay,
+    /// It has no UDP, or no node has.
+    Udp,
+    /// Nothing arrives at its peer port.
+    Inbound,
+    /// It cannot open connections.
+    Outbound,
+}
+
+impl BrokenLinks {
+    /// The values of the setting, with their weights.
+    pub(super) const CHOICES: [(Option<Self>, u32); 6] = [
+        (None, 12),
+        (Some(Self::Single), 1),
+        (Some(Self::OneWay), 1),
+        (Some(Self::Udp), 1),
+        (Some(Self::Inbound), 1),
+        (Some(Self::Outbound), 1),
+    ];
+}
+
+impl RandomRun {
+    /// Begins and ends with a stable cluster.
+    pub(super) fn break_links(&mut self, fault: BrokenLinks) {
+        let node = match self.rng.random_range(0..3) {
+            0 => self.cluster.controller_leader(),
+            1 => self.cluster.leader_of(KEYS[0]),
+            _ => self.random_node(),
+        };
+        let (_, version) = self.cluster.versions(node);
+        let has_reports = version >= Feature::Links.version().number().into();
+        let separated = self.begin_link_fault(fault, node);
+        self.cluster.wait(DETECTION_TIME);
+        self.wait_random(4000);
+        self.cluster.wait_until("connected majorities and ready nodes serve", |cluster| {
+            restart_exited(cluster);
+            let mut keys = KEYS.to_vec();
+            keys.retain(|key| has_connected_majority(cluster, key, node, &separated));
+            is_served(cluster, &keys, has_reports)
+        });
+        self.cluster.count(&format!("served with broken links: {fault:?}"));
+        self.repair_all();
+    }
+
+    /// Returns the nodes that no longer have connections both to and from `node`.
+    fn begin_link_fault(&mut self, fault: BrokenLinks, node: usize) -> Vec<usize> {
+        let (all, other) = (self.cluster.nodes(), self.random_other_node(node));
+        match fault {
+            BrokenLinks::Single => self.cluster.split(&[node], &[other]),
+            BrokenLinks::OneWay => self.cluster.cut(node, other),
+            BrokenLinks::Udp => {
+                let sources = if self.rng.random() { all.clone() } else { vec![node] };
+                self.cluster.block(Traffic::Udp, &sources, &all);
+                self.cluster.block(Traffic::Udp, &all, &[node]);
+            }
+            BrokenLinks::Inbound => {
+                self.cluster.block(Traffic::Tcp, &all, &[node]);
+                self.cluster.block(Traffic::Udp, &all, &[node]);
+            }
+            BrokenLinks::Outbound => self.cluster.block(Traffic::Tcp, &[node], &all),
+        }
+        match fault {
+            BrokenLinks::Single | BrokenLinks::OneWay => vec![other],
+            BrokenLinks::Udp => Vec::new(),
+            BrokenLinks::Inbound | BrokenLinks::Outbound => all,
+        }
+    }
+}
+
+/// Returns true if a majority of the key's voters reach each other. All faulty links end at `node`.
+fn has_connected_majority(
+    cluster: &mut Cluster,
+    key: &str,
+    node: usize,
+    separated: &[usize],
+) -> bool {
+    cluster.voters_of(key).iter().filter(|(_, voters)| !voters.is_empty()).all(|(_, voters)| {
+        let votes = |it: usize| voters.contains(&format!("n{it}"));
+        let is_divided = votes(node) && separated.iter().any(|&it| it != node && votes(it));
+        2 * (voters.len() - usize::from(is_divided)) > voters.len()
+    })
+}
+
+/// Writes each key through each node, and checks the rules.
+fn is_served(cluster: &mut Cluster, keys: &[&str], has_reports: bool) -> bool {
+    let (mut served, mut complete, mut ready) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    for node in cluster.nodes() {
+        let mut accepted = keys.to_vec();
+        accepted.retain(|key| {
+            let action = Action::set(format!("{{{key}}} links"), "served".to_owned());
+            cluster.execute_on(node, Port::AnyKey, action).is_acked()
+        });
+        complete.extend((accepted.len() == keys.len()).then_some(node));
+        ready.extend(cluster.is_node_ready(node).then_some(node));
+        served.extend(accepted);
+    }
+    if served.len() < keys.len() {
+        return false;
+    }
+    if !ready.is_subset(&complete) {
+        match (has_reports, complete.is_empty()) {
+            (false, _) => cluster.count("ready without serving: an earlier cluster version"),
+            (true, true) => cluster.count("ready without serving: no node reaches all leaders"),
+            (true, false) => return false,
+        }
+    }
+    true
+}
