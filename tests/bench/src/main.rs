@@ -15,7 +15,6 @@ mod process;
 mod report;
 mod system;
 
-use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
@@ -90,7 +89,8 @@ fn main() -> ExitCode {
 
 fn run(args: Args) -> anyhow::Result<()> {
     // First, because it restarts this process. The other parts then use the loopback of the new namespace.
-    let client_device = args.only.contains(&Part::RoundTrips).then(netns::isolate);
+    let needs_switch = args.only.iter().any(|it| matches!(it, Part::RoundTrips | Part::Links));
+    let client_device = needs_switch.then(netns::isolate);
     let client_device = client_device.transpose().map_err(anyhow::Error::msg)?;
     let etcd = Some(PathBuf::from("etcd")).filter(|etcd| first_line(etcd, &["--version"]).is_ok());
     let programs = Programs {
@@ -113,7 +113,7 @@ fn run(args: Args) -> anyhow::Result<()> {
     let mut setup = Setup {
         launcher: Launcher::new(programs, args.work.clone(), args.port),
         pins: Pins::detect()?,
-        client_device: Cell::new(client_device),
+        switch: client_device.map(measure::switch_with_client),
         rounds: args.rounds,
         divisor: if args.quick { 10 } else { 1 },
         traces: args.trace,

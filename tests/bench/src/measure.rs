@@ -1,28 +1,31 @@
 //! Method of measurement for all parts: interleaved rounds, CPU affinity, and the figures of one round.
 
-use std::cell::Cell;
 use std::fs::File;
 use std::io::IsTerminal;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
 use rustix::thread::{CpuSet, sched_getaffinity};
+use scatterhoard_chaos::net::netem::Netem;
+use scatterhoard_chaos::net::netns::NetNamespace;
+use scatterhoard_chaos::net::switch::Switch;
 use scatterhoard_load::{
     Command, Control, KeyOrder, Load, Outcome, Pacing, StopWhen, Topology, Workload,
 };
 
 use crate::process::CpuPin;
 use crate::report::{Case, Metric, Row, Sample};
-use crate::system::{Launcher, System, check_outcome};
+use crate::system::{Launcher, NODES, System, check_outcome};
 
 /// Settings of a run.
 pub(crate) struct Setup {
     pub(crate) launcher: Launcher,
     pub(crate) pins: Pins,
-    /// The network device of this process, if it runs in its own network namespace.
-    pub(crate) client_device: Cell<Option<File>>,
+    /// The network between nodes, if this process runs in its own network namespace.
+    pub(crate) switch: Option<Arc<Switch>>,
     pub(crate) rounds: u32,
     /// Divides all times and amounts.
     pub(crate) divisor: u32,
@@ -30,7 +33,28 @@ pub(crate) struct Setup {
     pub(crate) traces: Vec<PathBuf>,
 }
 
+/// Creates a switch whose endpoint 0 is this process.
+pub(crate) fn switch_with_client(device: File) -> Arc<Switch> {
+    let switch = Switch::new(1 + NODES, 0);
+    switch.attach(0, device);
+    switch
+}
+
 impl Setup {
+    /// Ends all faults of the switch, and connects a new namespace for each node to it.
+    pub(crate) fn connect_namespaces(&self) -> anyhow::Result<(&Switch, Vec<NetNamespace>)> {
+        let switch = self.switch.as_ref().context("this part runs only if it is named")?;
+        switch.set_netem(|_, _| Netem::default());
+        switch.set_firewall(|_| false);
+        let mut namespaces = Vec::new();
+        for endpoint in 1..=NODES {
+            let (namespace, device) = NetNamespace::create(endpoint)?;
+            switch.attach(endpoint, device);
+            namespaces.push(namespace);
+        }
+        Ok((switch, namespaces))
+    }
+
     pub(crate) fn amount(&self, full: u64) -> u64 {
         full / u64::from(self.divisor)
     }

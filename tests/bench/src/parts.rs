@@ -9,6 +9,7 @@ mod full_cache;
 mod instructions;
 mod large_value;
 mod libraries;
+mod links;
 mod long_commands;
 mod persistence;
 mod pipelines;
@@ -40,6 +41,7 @@ pub(crate) enum Part {
     LargeValue,
     LongCommands,
     Failover,
+    Links,
     Cutover,
     Reshape,
     Scaling,
@@ -62,8 +64,9 @@ pub(crate) enum Part {
 
 impl Part {
     /// Not in a run of all parts: they need more than the servers, or repeat other parts.
-    pub(crate) const UNUSUAL: [Self; 6] = [
+    pub(crate) const UNUSUAL: [Self; 7] = [
         Self::RoundTrips,
+        Self::Links,
         Self::Libraries,
         Self::Instructions,
         Self::LongCommands,
@@ -97,6 +100,7 @@ impl Part {
             Self::LargeValue => ("Large value", large_value::run),
             Self::LongCommands => ("Long commands", long_commands::run),
             Self::Failover => ("Failover", failover::run),
+            Self::Links => ("Broken links", links::run),
             Self::Cutover => ("Cutover", cutover::run),
             Self::Reshape => ("Reshape", reshape::pauses),
             Self::Scaling => ("Scaling", reshape::scaling),

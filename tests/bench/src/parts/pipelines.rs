@@ -9,15 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use scatterhoard_chaos::net::netem::Netem;
-use scatterhoard_chaos::net::netns::NetNamespace;
-use scatterhoard_chaos::net::switch::Switch;
 use scatterhoard_load::{Command, Keys, Workload};
 use scatterhoard_resp::{Args, Encoder, Protocol, ReplyDecoder, ReplyLimits, Value};
 
 use crate::measure::Setup;
 use crate::process::CpuPin;
 use crate::report::{Metric, Sample, Section, median};
-use crate::system::{NODES, System};
+use crate::system::System;
 
 const KEYS_COUNT: u64 = 20_000;
 
@@ -221,15 +219,7 @@ pub(super) fn round_trips(setup: &Setup, section: &mut Section) -> anyhow::Resul
         "Three nodes with 20,000 keys, and {round_trip_ms} ms for a round trip between two of them. The time of a \
          pipeline on one connection to an any-key port, divided by that. The client is on the loopback of its node."
     );
-    // Endpoint 0 is this process.
-    let switch = Switch::new(1 + NODES, 0);
-    switch.attach(0, setup.client_device.take().context("this part can run only once")?);
-    let mut namespaces = Vec::new();
-    for endpoint in 1..=NODES {
-        let (namespace, device) = NetNamespace::create(endpoint)?;
-        switch.attach(endpoint, device);
-        namespaces.push(namespace);
-    }
+    let (switch, namespaces) = setup.connect_namespaces()?;
     let Some(mut cluster) = setup.launcher.hoard_in(&namespaces)? else { return Ok(()) };
     let mut client = Client::new(setup);
     client.fill(setup, &mut cluster)?;

@@ -46,6 +46,29 @@ pub struct PacketStats {
     pub duplicated: u64,
 }
 
+/// The properties of a packet by which a firewall selects it.
+#[derive(Clone, Copy, Debug)]
+pub struct Packet {
+    /// The endpoint that has sent it.
+    pub source: usize,
+    /// The endpoint that is to receive it.
+    pub target: usize,
+    /// True for UDP.
+    pub is_udp: bool,
+    /// The destination port of TCP or UDP.
+    pub port: u16,
+}
+
+impl Packet {
+    /// RFC 791, "Internet Header Format". TCP and UDP both begin with the two ports.
+    fn parse(source: usize, target: usize, bytes: &[u8]) -> Option<Self> {
+        const UDP: u8 = 17;
+        let header_bytes = 4 * usize::from(bytes.first()? & 0xf);
+        let port = u16::from_be_bytes(*bytes.get(header_bytes + 2..)?.first_chunk()?);
+        Some(Self { source, target, is_udp: *bytes.get(9)? == UDP, port })
+    }
+}
+
 /// The switch. Its threads exit when the devices of its endpoints are closed.
 pub struct Switch {
     endpoints_count: usize,
@@ -61,6 +84,7 @@ struct State {
     links: Vec<LinkState>,
     netem: Vec<Netem>,
     disconnected: BTreeSet<usize>,
+    firewall: Box<dyn Fn(Packet) -> bool + Send>,
     delayed: BinaryHeap<Reverse<DelayedPacket>>,
     /// Sequence number that orders delayed packets with the same arrival time.
     sequence: u64,
@@ -87,6 +111,7 @@ impl Switch {
                 links: vec![LinkState::default(); endpoints_count * endpoints_count],
                 netem: vec![Netem::default(); endpoints_count * endpoints_count],
                 disconnected: BTreeSet::new(),
+                firewall: Box::new(|_| false),
                 delayed: BinaryHeap::new(),
                 sequence: 0,
                 packet_stats: PacketStats::default(),
@@ -138,6 +163,11 @@ impl Switch {
         }
     }
 
+    /// Drops the packets for which `blocks` returns true, instead of those of the last call.
+    pub fn set_firewall(&self, blocks: impl Fn(Packet) -> bool + Send + 'static) {
+        self.state.lock().firewall = Box::new(blocks);
+    }
+
     /// Returns the packet counters.
     pub fn packet_stats(&self) -> PacketStats {
         self.state.lock().packet_stats
@@ -164,7 +194,8 @@ impl Switch {
         let link = source * self.endpoints_count + target;
         let disconnected =
             state.disconnected.contains(&source) || state.disconnected.contains(&target);
-        let arrivals = if disconnected {
+        let is_blocked = Packet::parse(source, target, packet).is_some_and(&state.firewall);
+        let arrivals = if disconnected || is_blocked {
             [None, None]
         } else {
             let netem = state.netem[link];
