@@ -217,7 +217,8 @@ fn no_partition_is_sealed_while_one_of_its_voters_is_cut_off() {
     let leaders_count = cluster.counts().get("partition leaders");
     assert!(cluster.set_partitions(controller, "2"));
     cluster.wait(5 * SECOND);
-    assert_eq!(cluster.counts().get("partition leaders"), leaders_count, "no leader has paused");
+    let added_count = cluster.counts().get("partition leaders") - leaders_count;
+    assert_eq!(added_count, 1, "the third node has taken over, and no leader has paused");
     assert_eq!(cluster.partitions_count(), 1);
     cluster.heal();
     cluster.wait_for_partitions(2);
