@@ -64,11 +64,14 @@ fn a_resumed_leader_returns_no_stale_value() {
 #[test]
 fn a_leader_that_misses_the_end_of_its_transfer_returns_no_stale_value() {
     let mut cluster = Cluster::builder(3).partitions(1).build(38);
-    cluster.set("k", "old").acked();
+    // The return to the planned leader needs no change of the membership, which would revoke the lease, too.
+    let planned = cluster.leader_of("k");
+    cluster.pause(planned);
+    overwrite(&mut cluster, planned, "old");
     let leader = cluster.leader_of("k");
     let reader = connect(&mut cluster, leader, 0);
-    cluster.leave(leader);
-    assert_eq!(cluster.wait_for_hand_over(10 * SECOND), Some(leader));
+    cluster.resume(planned);
+    assert_eq!(cluster.wait_for_hand_over(60 * SECOND), Some(leader));
     cluster.hold_tasks_at(leader, Failpoint::BeforeLeaseRenewal);
     overwrite(&mut cluster, leader, "new");
     assert_ne!(cluster.send_command(&reader, "GET k"), "old");
