@@ -126,7 +126,10 @@ pub(super) fn send(
             let known = replies.iter_mut().zip(from_successors);
             known.filter(|(it, _)| it.0 == Outcome::InDoubt).for_each(|(it, known)| *it = known);
             let deadline = request.core.shared.postpone(resolve_by);
-            let _late = timeout_at(deadline, Box::pin(request.resolve(&mut replies))).await;
+            if timeout_at(deadline, Box::pin(request.resolve(&mut replies))).await.is_err() {
+                // The writes may still wait for disks, where the client's next ones could overtake them.
+                forward::cancel(&request.core.shared, node, request.fence.request);
+            }
             keep_order(&request.commands, &mut replies);
         }
         replies

@@ -206,6 +206,15 @@ impl RaftReplica {
         !self.durability.is_on() || self.may_reply() || Box::pin(self.wait_for_disks()).await
     }
 
+    /// Returns true if the disks permit acknowledging the committed writes now.
+    #[must_use]
+    pub fn may_acknowledge(&self) -> bool {
+        if self.durability.is_on() {
+            self.check_disks(Instant::now());
+        }
+        self.may_reply()
+    }
+
     fn may_reply(&self) -> bool {
         let state = self.durability.state.lock();
         state.persistence.enforced != PersistenceMode::EverySecond
@@ -214,8 +223,7 @@ impl RaftReplica {
 
     async fn wait_for_disks(&self) -> bool {
         loop {
-            self.check_disks(Instant::now());
-            if self.may_reply() {
+            if self.may_acknowledge() {
                 return true;
             } else if self.has_stopped() || self.disk_problem() == Some(DiskProblem::Behind) {
                 return false;

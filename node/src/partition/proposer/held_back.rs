@@ -27,6 +27,11 @@ impl HeldBack {
         if pace == DiskPace::Ready && self.is_empty() {
             return;
         }
+        // Voters may have left since the admission.
+        let pace = match pace {
+            DiskPace::Ready if partition.has_too_few_replicas() => DiskPace::Failed,
+            DiskPace::Ready | DiskPace::Behind | DiskPace::Failed => pace,
+        };
         self.0.extend(jobs.queue.drain(..));
         self.0.append(batches);
         self.0.retain(|it| !it.result_sender.is_closed());

@@ -77,13 +77,18 @@ impl<'c> LeaderSearch<'c> {
         location: DatabaseSlot,
         attempt: impl Fn(Destination) -> F,
     ) -> Result<T, NoLeader> {
+        let mut granted = Duration::ZERO;
         loop {
             let destination = self.next(location).await?;
             let start = Instant::now();
             if let Some(result) = attempt(destination).await {
                 return Ok(result);
             }
-            self.deadline += self.granted_time(start);
+            // Only once: each attempt may be slow and still fail, such as a move to a full database.
+            if granted.is_zero() {
+                granted = self.granted_time(start);
+                self.deadline += granted;
+            }
         }
     }
 

@@ -83,7 +83,8 @@ pub(super) async fn ask(core: &ServerContext, fence: &Fence, protocol: Protocol)
     request.call(&core.shared.peers, target, deadline).await.ok().map(Answer::from)
 }
 
-/// `None`: this node does not lead the partition. It needs no lease, because it reports only committed entries.
+/// `None`: this node does not lead the partition, or a receipt must wait for the disks like any reply. It needs no lease,
+/// because it reports only committed entries.
 pub(crate) fn read_receipts(
     core: &ServerContext,
     ReceiptsRequest { protocol, fence }: ReceiptsRequest,
@@ -116,7 +117,9 @@ pub(crate) fn read_receipts(
         }
         receipts.push(Receipt { position, reply: encoded.into() });
     }
-    Some(ReceiptsResponse { certainty, receipts })
+    drop(store);
+    (receipts.is_empty() || partition.group.may_acknowledge())
+        .then_some(ReceiptsResponse { certainty, receipts })
 }
 
 #[cfg(test)]

@@ -208,3 +208,19 @@ fn a_power_cut_during_back_pressure_loses_no_more_than_the_mode_allows() {
         }
     }
 }
+
+#[test]
+fn a_receipt_acknowledges_no_write_beyond_the_permitted_loss() {
+    let mut cluster = builder(3, EverySecond).partitions(1).build(seed());
+    let leader = cluster.leader_of("n");
+    let connection = cluster.open_connection(leader % 3 + 1, Port::AnyKey);
+    cluster.wait(SECOND);
+    ALL.into_iter().for_each(|node| cluster.disk(node).fail(Stalled));
+    assert_eq!(cluster.send_command(&connection, "INCR n"), "1");
+    cluster.wait(SECOND);
+    cluster.hold_tasks_at(leader, Failpoint::BeforeReply);
+    let second = cluster.spawn_command(&connection, "INCR n");
+    cluster.wait(SECOND * 3 / 2);
+    cluster.kill(leader);
+    assert!(cluster.wait_task(&second).starts_with("-INDOUBT"), "{Durability}");
+}

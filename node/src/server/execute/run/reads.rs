@@ -168,8 +168,7 @@ async fn read_alone(
         unreachable!("it was parsed as a read");
     };
     let local = LocalRead { core, partition, slot, read, reader: item.reader };
-    let read_now = |store: &Store, now| -> Result<_, Box<DetachedKeys>> {
-        let time = partition.time(now);
+    let read_now = |store: &Store, time| -> Result<_, Box<DetachedKeys>> {
         let room_for = |bytes| Room::enough_if(fits(core, context.origin, bytes));
         match local.execute(View::Store(store, time), room_for) {
             Ok(reply) => Ok(CommandResult::Plain(reply.into_owned())),
@@ -181,8 +180,9 @@ async fn read_alone(
     };
     let no_touch = core.shared.settings.is_untouched(context.requester.no_touch);
     let query = |store: &Store, now| {
-        (!store.delays_read(read, partition.time(now)))
-            .then(|| store.untouched_if(no_touch, || read_now(store, now)))
+        let time = partition.time(now);
+        (!store.delays_read(read, time))
+            .then(|| store.untouched_if(no_touch, || read_now(store, time)))
     };
     let deadline = deadline + partition.wait_until_decided(read).await;
     let keys = match partition.read(deadline, query).await?? {
