@@ -113,6 +113,9 @@ impl BufferBudget {
     }
 
     fn reserve(&self, more: usize) -> Result<(), BudgetExceeded> {
+        if more > self.bytes_max {
+            return Err(BudgetExceeded);
+        }
         self.held_bytes.fetch_add(more, Ordering::Relaxed);
         if self.evict_excess() {
             return Ok(());
@@ -211,7 +214,11 @@ mod tests {
         reading.update(|it| it.read_at += Duration::from_hours(1)).unwrap();
 
         let mut share = BudgetShare::new(&budget);
-        assert_eq!(share.resize(FREE_BYTES + MIB), Ok(()));
+        assert_eq!(share.resize(FREE_BYTES + 4 * MIB), Err(BudgetExceeded));
+        assert_eq!(killed(), [false; 4], "closing others would not help");
+        // As another thread would, during a system call of that client.
+        let during = old.update(|_| assert_eq!(share.resize(FREE_BYTES + MIB), Ok(())));
+        assert_eq!(during, Err(BudgetExceeded));
         assert_eq!(killed(), [false, false, true, false]);
         assert_eq!(old.update(|_| ()), Err(BudgetExceeded));
         new.update(|it| it.requests.push(vec![0])).unwrap();

@@ -40,7 +40,8 @@ pub(super) struct WaitingClient {
     pub(super) client: Arc<Client>,
     /// The part of the queues that counts in the budget.
     pub(super) bytes: usize,
-    queues: Queues,
+    /// `None` during an update. The client stays listed, or another thread would close others in its place.
+    queues: Option<Queues>,
 }
 
 /// The access of a connection to its queues; frees them on drop.
@@ -69,27 +70,35 @@ impl QueuesHandle {
         &mut self,
         change: impl FnOnce(&mut Queues) -> T,
     ) -> Result<T, BudgetExceeded> {
-        let mut own = match self.rank {
-            Some(rank) => self.budget.waiting.lock().remove(&rank).ok_or(BudgetExceeded)?,
+        let mut queues = match self.rank {
+            Some(rank) => {
+                let mut waiting = self.budget.waiting.lock();
+                waiting.get_mut(&rank).and_then(|it| it.queues.take()).ok_or(BudgetExceeded)?
+            }
             None => {
                 let (requests, replies) = Default::default();
-                let queues = Queues { requests, replies, read_at: Instant::now() };
-                WaitingClient { client: Arc::clone(&self.client), bytes: 0, queues }
+                Queues { requests, replies, read_at: Instant::now() }
             }
         };
-        let result = change(&mut own.queues);
-        self.client.memory.record_queues(&own.queues);
-        let held_bytes = own.queues.held_bytes();
+        let result = change(&mut queues);
+        self.client.memory.record_queues(&queues);
+        let held_bytes = queues.held_bytes();
         let bytes = self.client.memory.total_bytes().saturating_sub(FREE_BYTES).min(held_bytes);
-        let before = std::mem::replace(&mut own.bytes, bytes);
+        let mut waiting = self.budget.waiting.lock();
+        let before = match self.rank {
+            Some(rank) => waiting.remove(&rank).ok_or(BudgetExceeded)?.bytes,
+            None => 0,
+        };
         // The sum wraps, too.
         self.budget.held_bytes.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
         let rank =
-            Rank { is_exempt: bytes == 0, read_at: own.queues.read_at, client_id: self.client.id };
+            Rank { is_exempt: bytes == 0, read_at: queues.read_at, client_id: self.client.id };
         self.rank = (held_bytes > 0).then_some(rank);
         if self.rank.is_some() {
-            self.budget.waiting.lock().insert(rank, own);
+            let client = Arc::clone(&self.client);
+            waiting.insert(rank, WaitingClient { client, bytes, queues: Some(queues) });
         }
+        drop(waiting);
         if bytes > before {
             self.budget.evict_excess();
         }

@@ -36,7 +36,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// A client counts as reading for this time after it has taken replies. A full socket is also tried at this interval.
 const READING_TIME: Duration = Duration::from_millis(250);
 
-/// With larger queues, nothing is received from a client that is reading. It is slowed down instead of closed.
+/// With larger queues, nothing is received from a client that is reading. It is slowed down instead of closed. Each
+/// multiple needs another [`READING_TIME`] of silence, so that a pause of a reader does not fill the budget.
 const READING_QUEUES_BYTES_MAX: usize = 16 << 20;
 
 /// Limits for discarding requests after a fatal error: the largest request of Redis, and a pause of the client.
@@ -209,8 +210,8 @@ impl Transfer {
                 && !queues.requests.is_empty()
                 && queues.replies.held_bytes() <= this.credit_bytes
         };
-        let is_throttled = queues.held_bytes() >= READING_QUEUES_BYTES_MAX
-            && queues.read_at.elapsed() < READING_TIME;
+        let is_throttled = queues.read_at.elapsed()
+            < READING_TIME * (queues.held_bytes() / READING_QUEUES_BYTES_MAX) as u32;
         if !is_throttled && !may_execute(self, queues) {
             self.receive(cx, queues);
         }
