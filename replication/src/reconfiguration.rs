@@ -52,6 +52,8 @@ struct GroupView {
     last_index: u64,
     /// Other voters that should not lead: slow, silent, or on probation.
     unfit: BTreeSet<ReplicaId>,
+    /// Other voters that should not lead only because of their links. They still count for a majority.
+    poorly_linked: BTreeSet<ReplicaId>,
     /// Replicas on nodes that are leaving, or are no members any more.
     draining: BTreeSet<ReplicaId>,
     /// Learners that are not waited for: their disks fail, or another one has long been ready.
@@ -173,13 +175,17 @@ impl GroupView {
             && self.voters.contains(&replica)
             && self.is_caught_up(replica)
             && !self.unfit.contains(&replica)
+            && !self.poorly_linked.contains(&replica)
     }
 
     /// The voters that could get the leadership, if this is the next step. The fit one is the planned leader if it can
     /// lead, or else another voter, preferably of the placement.
     fn successors(&self, step: &MembershipStep, placement: &Placement) -> Successors {
         let is_planned = |id| placement.replicas.iter().any(|replica| replica.id == id);
-        let fit = self.voters.iter().copied().filter(|&id| self.can_lead(id)).max_by_key(|&id| {
+        // Such a voter would return the leadership at once, and so never be removed.
+        let is_removed = |id| matches!(step, MembershipStep::ReplaceVoters { voters, .. } if !voters.contains(&id));
+        let able = self.voters.iter().copied().filter(|&id| self.can_lead(id) && !is_removed(id));
+        let fit = able.max_by_key(|&id| {
             (Some(id) == placement.leader, is_planned(id), self.matched.get(&id).copied())
         });
         let planned =
@@ -247,7 +253,7 @@ fn next_step(view: &GroupView, placement: &Placement) -> MembershipStep {
     // A leader outside the placement does not wait for a fit successor, because it blocks the membership
     // change.
     let rank = |id: &ReplicaId| {
-        let is_fit = !view.unfit.contains(id);
+        let is_fit = !view.unfit.contains(id) && !view.poorly_linked.contains(id);
         (is_fit, Some(*id) == placement.leader, view.matched.get(id).copied())
     };
     match target.iter().copied().max_by_key(rank) {
@@ -351,6 +357,7 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
         matched: matched.filter_map(|(&id, at)| Some((id, at.as_ref()?.index))).collect(),
         last_index: metrics.last_log_index.unwrap_or(0),
         unfit: BTreeSet::new(),
+        poorly_linked: BTreeSet::new(),
         draining: draining.map(|(&id, _)| id).collect(),
         late: membership
             .non_write_voter_ids()
@@ -362,7 +369,8 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
     let others = view.voters.iter().filter(|&&voter| voter != view.local_replica);
     let caught_up = others.map(|&voter| (voter, view.is_caught_up(voter))).collect();
     group.health.followers().observe(Instant::now(), &caught_up);
-    view.unfit = group.unfit_voters(&metrics);
+    view.unfit = group.unhealthy_voters(&metrics);
+    view.poorly_linked = &group.unfit_voters(&metrics) - &view.unfit;
     Some((view, *effective.log_id()))
 }
 

@@ -142,18 +142,30 @@ impl RaftReplica {
         Some(Targets { term: metrics.current_term, first, second })
     }
 
-    /// The other voters that should not get the leadership from this leader: their node is unfit, they are stuck or on
-    /// probation, or they have not responded recently.
+    /// The other voters that should not get the leadership from this leader: they are unhealthy, or poorly linked.
     pub(crate) fn unfit_voters(&self, metrics: &RaftMetrics<Types>) -> BTreeSet<ReplicaId> {
+        let mut unfit = self.unhealthy_voters(metrics);
+        let (nodes, spec) = (self.health.unfit_nodes.borrow(), self.spec());
+        let membership = metrics.membership_config.membership();
+        unfit.extend(membership.voter_ids().filter(|id| {
+            *id != spec.replica
+                && membership.get_node(id).is_some_and(|it| nodes.contains(spec.group, it.node))
+        }));
+        unfit
+    }
+
+    /// The other voters on which this leader cannot rely: their node is slow, they are stuck or on probation, or they have
+    /// not responded recently.
+    pub(crate) fn unhealthy_voters(&self, metrics: &RaftMetrics<Types>) -> BTreeSet<ReplicaId> {
         // Lock order: metrics before followers, as everywhere.
         let (unfit_nodes, followers) =
             (self.health.unfit_nodes.borrow(), self.health.followers.lock());
         let membership = metrics.membership_config.membership();
         let others = || membership.voter_ids().filter(|&id| id != self.spec().replica);
-        let has_unfit_node = |id| {
-            membership.get_node(&id).is_some_and(|replica_node| {
-                unfit_nodes.contains(self.spec().group, replica_node.node)
-            })
+        let is_slow = |id| {
+            membership
+                .get_node(&id)
+                .is_some_and(|replica_node| unfit_nodes.slow.contains(&replica_node.node))
         };
         let age = |id| response_age(metrics, id);
         let mut age_max = self.spec().timers.round_trip_max();
@@ -165,7 +177,7 @@ impl RaftReplica {
         let is_stuck = |id| self.health.stuck.lock().stuck_for(Instant::now(), id) >= STUCK_MIN;
         others()
             .filter(|&id| {
-                has_unfit_node(id) || is_stuck(id) || followers.is_on_probation(id) || is_silent(id)
+                is_slow(id) || is_stuck(id) || followers.is_on_probation(id) || is_silent(id)
             })
             .collect()
     }

@@ -30,6 +30,7 @@ fn view(voters: &[u64], learners: &[u64]) -> GroupView {
         matched: all.map(|&id| (ReplicaId::new(id), 1000)).collect(),
         last_index: 1000,
         unfit: BTreeSet::new(),
+        poorly_linked: BTreeSet::new(),
         draining: BTreeSet::new(),
         late: BTreeSet::new(),
         successor_voters_min: 0,
@@ -48,6 +49,14 @@ fn replace_voters(voters: &[u64], leaving: &[u64]) -> MembershipStep {
 #[track_caller]
 fn check(view: &GroupView, placement: &Placement, step: &MembershipStep) {
     assert_eq!(&next_step(view, placement), step);
+}
+
+#[test]
+fn a_broken_link_between_followers_delays_no_removal() {
+    let view = GroupView { poorly_linked: ids(&[2, 3]), ..view(&[1, 2, 3, 4], &[]) };
+    let (target, step) = (placement(&[1, 2, 3], Some(2)), replace_voters(&[1, 2, 3], &[]));
+    check(&view, &target, &step);
+    assert_eq!(view.successors(&step, &target).fit, None);
 }
 
 #[test]

@@ -11,9 +11,17 @@ use scatterhoard_ring::NodeId;
 #[derive(Debug)]
 pub(crate) struct LinkGraph(BTreeMap<NodeId, BTreeMap<NodeId, LinkFault>>);
 
-/// The defects of a node's links, by priority. Less is better.
+/// The defects of a node's links. Less is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LinkRank {
+    now: Defects,
+    /// If the links on probation broke again. That only breaks ties.
+    after_relapses: Defects,
+}
+
+/// By priority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Defects {
     /// It could not win an election.
     lacks_majority: bool,
     /// Members that could not forward commands to it.
@@ -40,21 +48,24 @@ impl LinkGraph {
         self.0.values().flat_map(BTreeMap::values).all(|&fault| fault == LinkFault::NoUdp)
     }
 
-    /// Returns true if both run, and the link is neither broken nor on probation.
-    pub(crate) fn reaches(&self, from: NodeId, to: NodeId) -> bool {
-        let works = |faults: &BTreeMap<_, _>| match faults.get(&to) {
-            None | Some(LinkFault::NoUdp) => true,
-            Some(LinkFault::Broken | LinkFault::Recovering) => false,
-        };
-        self.0.contains_key(&to) && self.0.get(&from).is_some_and(works)
-    }
-
     /// The rank of a node as the leader of these voters.
     pub(crate) fn rank(&self, node: NodeId, voters: &BTreeSet<NodeId>) -> LinkRank {
-        let reached_count = voters.iter().filter(|&&to| self.reaches(node, to)).count();
+        let defects = |failing: &[LinkFault]| {
+            let reaches = |from: &NodeId, to: &NodeId| {
+                let works = |faults: &BTreeMap<NodeId, LinkFault>| {
+                    faults.get(to).is_none_or(|it| !failing.contains(it))
+                };
+                self.0.contains_key(to) && self.0.get(from).is_some_and(works)
+            };
+            let reached_count = voters.iter().filter(|to| reaches(&node, to)).count();
+            Defects {
+                lacks_majority: 2 * reached_count <= voters.len(),
+                unserved_count: self.0.keys().filter(|from| !reaches(from, &node)).count(),
+            }
+        };
         LinkRank {
-            lacks_majority: 2 * reached_count <= voters.len(),
-            unserved_count: self.0.keys().filter(|&&from| !self.reaches(from, node)).count(),
+            now: defects(&[LinkFault::Broken]),
+            after_relapses: defects(&[LinkFault::Broken, LinkFault::Recovering]),
         }
     }
 
@@ -83,5 +94,22 @@ impl LinkGraph {
         let stranded: BTreeMap<_, _> = broken.filter(|(_, to)| leaders.contains(to)).collect();
         let has_substitute = self.0.keys().any(|&it| stays(it) && !stranded.contains_key(&it));
         if has_substitute { stranded } else { BTreeMap::new() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::LinkFault::{Broken, Recovering};
+    use super::*;
+
+    #[test]
+    fn a_link_on_probation_is_better_than_a_broken_one() {
+        let [a, b, c] = [1, 2, 3].map(NodeId::new);
+        let graph = LinkGraph::new(BTreeMap::from([
+            (a, BTreeMap::from([(b, Recovering)])),
+            (b, BTreeMap::from([(a, Recovering), (c, Broken)])),
+            (c, BTreeMap::from([(b, Broken)])),
+        ]));
+        assert_eq!(graph.poorly_linked(&[a, b, c].into(), |_| true), BTreeSet::from([b, c]));
     }
 }
