@@ -229,12 +229,9 @@ impl RaftReplica {
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
         let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine), initial);
         let durability = Arc::new(Durability::new(applier.clone()));
-        let paused_term = Arc::default();
+        let (paused_term, timeout) = (Arc::default(), spec.timers.election_max());
         let senders = RaftClients {
-            heartbeats: HeartbeatRules {
-                paused_term: Arc::clone(&paused_term),
-                timeout: spec.timers.election_max(),
-            },
+            heartbeats: HeartbeatRules { paused_term: Arc::clone(&paused_term), timeout },
             durability: Arc::clone(&durability),
             transport: transport.clone(),
             header: spec.header(ReplicaId::default()),

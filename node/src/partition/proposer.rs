@@ -158,6 +158,11 @@ pub(crate) async fn serve(
         is_over_limit =
             propose(&core, (&partition, term), (&mut batches, &mut jobs), &mut pending).await;
     }
+    close(queue, pending).await;
+}
+
+/// Rejects the queued writes, and completes the entries in flight.
+async fn close(mut queue: mpsc::Receiver<WriteBatch>, mut pending: InFlight) {
     queue.close();
     while let Some(batch) = queue.recv().await {
         reject_all(std::iter::once(batch));
