@@ -172,6 +172,9 @@ fn a_write_that_was_queued_before_a_freeze_gets_the_rest_of_its_time() {
         write
     });
     cluster.freeze(&[1], 5 * SECOND);
+    cluster.hold_tasks_at(1, Failpoint::BeforePropose);
+    cluster.wait(SECOND);
+    cluster.resume(1);
     assert_eq!(writes.map(|it| cluster.wait_task(&it)), ["1", "2"], "{Liveness}");
 }
 
