@@ -38,15 +38,15 @@ fn drained_and_leaving_nodes_lose_no_data() {
         sleep_for(CLIENTS_DURATION);
         assert!(run_command(&["drain", NAME, "--wait", "40s"], &cluster, 0).contains("has left"));
         wait_until_left(&mut cluster, drained);
-        assert!(!status(&cluster, 0).contains(NAME), "{}", status(&cluster, 0));
         cluster.wait_ready();
+        assert!(!status(&cluster, 0).contains(NAME), "{}", status(&cluster, 0));
 
         sleep_for(CLIENTS_DURATION);
         let name = cluster.ports(2).peer().to_string();
         assert!(run_command(&["leave", "--wait", "40s"], &cluster, 2).contains("has left"));
         wait_until_left(&mut cluster, 2);
-        assert!(!status(&cluster, 0).contains(&name), "{}", status(&cluster, 0));
         cluster.wait_ready();
+        assert!(!status(&cluster, 0).contains(&name), "{}", status(&cluster, 0));
         sleep_for(CLIENTS_DURATION);
     });
     assert_eq!(workload.read_all(&listens), [""; 0], "unread keys");
