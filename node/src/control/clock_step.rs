@@ -1,6 +1,7 @@
 //! The only member of a cluster follows a forward step of its wall clock, as after the sleep of its machine.
 //!
 //! - A member that is merely cut off *must not*: other clocks may outvote its own.
+//! - An error that the clock had beside other members is no step. Otherwise their departure would expire keys early.
 //! - The new time *must* be saved before it is used. Otherwise a crash and a step back would repeat fencing tokens.
 //! - A step back is not followed, because expired keys would return.
 
@@ -21,9 +22,10 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until it is dropped. It checks often, because the step shortens the TTLs that were set since.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
+    let mut error_ms = 0;
     loop {
         core.shared.tick(Ticker::BASE_INTERVAL).await;
-        if let Some((own, step_ms)) = forward_step(&core) {
+        if let Some((own, step_ms)) = forward_step(&core, &mut error_ms) {
             match follow(&core, own).await {
                 Ok(()) => warn!(step_ms, "the wall clock has stepped forward; following it"),
                 Err(_logged) => sleep(RETRY_PAUSE).await,
@@ -38,12 +40,21 @@ pub(crate) fn has_only_clock(core: &ControlContext) -> bool {
     map.is_some_and(|it| it.members.keys().eq([&core.shared.node]))
 }
 
-/// The time to follow, and its distance from the cluster time.
-fn forward_step(core: &ControlContext) -> Option<(UnixMillis, u64)> {
-    let map = core.shared.cluster_map.newest().filter(|_| has_only_clock(core))?;
+/// The time to follow, and its distance from the cluster time. `error_ms` keeps the lead that this clock has over the time
+/// which it shared with other members.
+fn forward_step(core: &ControlContext, error_ms: &mut u64) -> Option<(UnixMillis, u64)> {
+    let map = core.shared.cluster_map.newest().filter(|_| core.shared.is_admitted())?;
+    let skew_ms_max = u64::from(map.settings.clock_skew_ms_max);
     let reading = core.shared.wall.reading(Instant::now());
-    let step_ms = reading.own.millis().checked_sub(reading.cluster_time?.millis())?;
-    (step_ms > u64::from(map.settings.clock_skew_ms_max)).then_some((reading.own, step_ms))
+    let time = reading.cluster_time?;
+    let lead_ms = reading.own.millis().saturating_sub(time.millis());
+    if lead_ms <= skew_ms_max {
+        *error_ms = 0;
+    } else if lead_ms < *error_ms || !has_only_clock(core) {
+        *error_ms = lead_ms;
+    }
+    let step_ms = lead_ms - *error_ms;
+    (step_ms > skew_ms_max).then_some((time.plus(step_ms), step_ms))
 }
 
 async fn follow(core: &ControlContext, own: UnixMillis) -> Result<(), FileError> {
