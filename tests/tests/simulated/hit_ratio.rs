@@ -55,12 +55,15 @@ fn each_leader_estimates_the_hit_ratio_for_the_memory_of_all_its_replicas() {
     read_and_load(&mut cluster, &connection);
     cluster.wait(SECOND);
     let held: f64 = cluster.send_command(&connection, "DBSIZE").parse().unwrap();
-    for node in 1..=3 {
-        for memory in [0.5, 1.0, 2.0, 4.0] {
-            let expected = (memory * held / KEYS_COUNT as f64).min(1.0);
-            let ratio = estimate(&mut cluster, node, memory).expect("there are enough samples");
-            assert!((ratio - expected).abs() < 0.08, "n{node}, {memory}: {ratio} for {expected}");
-        }
+    for memory in [0.5, 1.0, 2.0, 4.0] {
+        let expected = (memory * held / KEYS_COUNT as f64).min(1.0);
+        let errors = [1, 2, 3].map(|node| {
+            estimate(&mut cluster, node, memory).expect("there are enough samples") - expected
+        });
+        println!("{memory}: {errors:?}");
+        // The expected ratio is that of all partitions together, and each leader samples only one.
+        assert!((errors.iter().sum::<f64>() / 3.0).abs() < 0.06);
+        assert!(errors.iter().all(|it| it.abs() < 0.12));
     }
 
     for (node, command) in
