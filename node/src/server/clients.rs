@@ -66,6 +66,7 @@ pub(crate) struct Clients {
     pub(crate) buffers: Arc<BufferBudget>,
     /// Limits the warnings about clients that send HTTP.
     pub(crate) http_log_limiter: LogLimiter,
+    pub(crate) refusal_log_limiter: LogLimiter,
     pub(crate) monitors: Monitors,
     pub(super) push_turns: PushTurns,
 }
@@ -168,6 +169,7 @@ impl Clients {
             paused: AtomicBool::new(false),
             buffers: Arc::new(BufferBudget::new(process_bytes_max())),
             http_log_limiter: LogLimiter::default(),
+            refusal_log_limiter: LogLimiter::default(),
             monitors: Monitors::default(),
             push_turns: PushTurns::default(),
         }

@@ -212,6 +212,11 @@ impl Session {
 
     /// Writes the error before the connection is closed.
     fn put_fatal(&mut self, error: &dyn std::fmt::Display) {
+        // In a pipeline, some libraries report only the closed connection.
+        if let Some(suppressed) = self.control.core().clients.refusal_log_limiter.allow() {
+            let error = error.to_string();
+            warn!(client = %self.control.client().addr, ?error, suppressed, "client closed: request refused");
+        }
         let before = self.out.len();
         Encoder::new(&mut self.out, self.control.protocol()).error("ERR", error);
         self.control.count_error_reply(&self.out[before..]);
