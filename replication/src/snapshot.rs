@@ -99,7 +99,10 @@ pub(crate) async fn send_snapshot(
     };
     let meta = if codec::entries_suffice(applied_index, purged) {
         transfer.sent = Some(applied_index);
-        transfer.catch_up().await?
+        let meta = transfer.catch_up().await?;
+        // The log continues from here. Otherwise a purge during each of these snapshots would cause another one.
+        sender.log().hold(target, index_of(&snapshot.meta));
+        meta
     } else {
         transfer.send_state().await?
     };
