@@ -203,6 +203,7 @@ fn keys_expire_while_hanging_disks_delay_a_commit() {
     assert_eq!(reads, "nil\nv", "{History} an expired key is read");
     let read = cluster.spawn_command(&reader, "GET extended");
     cluster.wait(3 * SECOND);
+    assert!(!writes.is_done(), "{Durability} a write is acknowledged before its sync");
     assert_eq!(send(&mut cluster, leader, "KEYS ext*"), "[extended]");
     ALL.into_iter().for_each(|node| cluster.disk(node).repair());
     assert_eq!(cluster.wait_task(&writes), "1\n1");
