@@ -58,7 +58,10 @@ fn each_leader_estimates_the_hit_ratio_for_the_memory_of_all_its_replicas() {
     for memory in [0.5, 1.0, 2.0, 4.0] {
         let expected = (memory * held / KEYS_COUNT as f64).min(1.0);
         let errors = [1, 2, 3].map(|node| {
-            estimate(&mut cluster, node, memory).expect("there are enough samples") - expected
+            let [own, ratio] = [1.0, memory]
+                .map(|it| estimate(&mut cluster, node, it).expect("there are enough samples"));
+            assert!((ratio - (memory * own).min(1.0)).abs() < 0.08, "n{node}, {memory}: {ratio}");
+            ratio - expected
         });
         println!("{memory}: {errors:?}");
         // The expected ratio is that of all partitions together, and each leader samples only one.
