@@ -47,6 +47,7 @@ pub use replica::{
     CommittedMembers, Leader, LeaderState, ProposeError, RaftReplica, ReadError, ReplicaLag,
     ReplicaSpec, ReplicaStart,
 };
+pub use runtime::yield_to_ready_tasks;
 pub use standstills::Standstills;
 pub use state_machine::{Corrupt, MissingPart, SnapshotInstaller, StateMachine};
 pub use timers::RaftTimers;

@@ -404,7 +404,7 @@ impl RaftLogStorage<Types> for Log {
         }
         callback.io_completed(Ok(()));
         // A task of openraft passes the completion to the core. If it runs now, the core saves a turn of its loop.
-        crate::runtime::yield_to_group().await;
+        crate::runtime::yield_to_ready_tasks().await;
         self.0.lock().append_waiters.drain(..).for_each(Waker::wake);
         Ok(())
     }

@@ -18,9 +18,9 @@ use tokio::sync::oneshot;
 pub(crate) use self::executor::Executor;
 pub(crate) use self::mpsc::{Receiver, Sender, channel};
 
-/// Lets the ready tasks of this group run that were started before the calling one. tokio's `yield_now` would wait for a whole
-/// turn of the event loop.
-pub(crate) async fn yield_to_group() {
+/// Lets other ready tasks run; in a Raft group, those that were started earlier. `tokio::task::yield_now` would also poll the
+/// sockets, a system call.
+pub async fn yield_to_ready_tasks() {
     let mut has_yielded = false;
     std::future::poll_fn(|cx| {
         if std::mem::replace(&mut has_yielded, true) {

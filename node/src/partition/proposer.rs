@@ -7,7 +7,6 @@ mod in_flight;
 mod seal;
 
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +15,7 @@ use futures_util::stream::StreamExt;
 use scatterhoard_cluster::{RarelyReady, prefault};
 use scatterhoard_replication::copy::DiskPace;
 use scatterhoard_replication::failpoints::{self, Failpoint, GroupIncarnation, TraceEvent};
-use scatterhoard_replication::{ApplyResult, ProposeError};
+use scatterhoard_replication::{ApplyResult, ProposeError, yield_to_ready_tasks};
 use scatterhoard_ring::Feature;
 use scatterhoard_store::{
     EntryVersion, EvictionSlice, Policy, Receipt, Reply, Step, UnixMillis, Write, encode_header_of,
@@ -294,19 +293,6 @@ async fn collect_ready(queue: &mut mpsc::Receiver<WriteBatch>, batches: &mut Vec
             batches.push(batch);
         }
     }
-}
-
-/// Moves this task to the end of the run queue. `tokio::task::yield_now` would also poll the sockets, a system call.
-async fn yield_to_ready_tasks() {
-    let mut has_yielded = false;
-    std::future::poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 /// Requests an entry, even if it contains only the time, so that replicas may remove expired keys.
