@@ -8,6 +8,7 @@ mod supervisor;
 mod takeover;
 
 use std::cell::Cell;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -79,15 +80,35 @@ fn start_thread(number: usize) -> std::io::Result<Handle> {
 
 async fn serve(
     settings: &Settings,
-    files: Option<RedisFiles>,
+    mut files: Option<RedisFiles>,
     log: &Log,
     others: Vec<Handle>,
 ) -> anyhow::Result<ExitCode> {
     let mut stop = Stop::new().context("cannot listen for signals")?;
     // With a handler, a write beyond `ulimit -f` fails, and does not end the process.
     let _file_too_large = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
-    let (config, state_dir) = (settings.config.clone(), settings.state_dir.clone());
-    let (leave_timeout, systemd) = (config.leave_timeout, Systemd::from_environment());
+    let mut config = settings.config.clone();
+    loop {
+        match run_node(settings, config, files.take(), log, others.clone(), &mut stop).await? {
+            ControlFlow::Break(code) => return Ok(code),
+            ControlFlow::Continue(next) => config = next,
+        }
+    }
+}
+
+/// The end of the process, or the settings of a node that joins in place of a removed one.
+type Ending = ControlFlow<ExitCode, Config>;
+
+async fn run_node(
+    settings: &Settings,
+    config: Config,
+    files: Option<RedisFiles>,
+    log: &Log,
+    others: Vec<Handle>,
+    stop: &mut Stop,
+) -> anyhow::Result<Ending> {
+    let state_dir = settings.state_dir.clone();
+    let systemd = Systemd::from_environment();
     warn_of_settings(&config, state_dir.as_deref());
     let state_dir = state_dir.map(|dir| Arc::new(SystemStateDir::new(dir)) as Arc<dyn StateDir>);
     let listening =
@@ -96,7 +117,7 @@ async fn serve(
         biased;
         signal = stop.next_signal() => {
             info!(signal, "stopped before listening");
-            return Ok(ExitCode::SUCCESS);
+            return Ok(Ending::Break(ExitCode::SUCCESS));
         }
         node = listening => node?,
     };
@@ -110,14 +131,14 @@ async fn serve(
                 false => info!(signal, "stopped before joining the cluster"),
             }
             node.shutdown().await;
-            return Ok(ExitCode::SUCCESS);
+            return Ok(Ending::Break(ExitCode::SUCCESS));
         }
         entered = without_timeout(&systemd, enter(&node, files, settings)) => entered,
     };
     match entered {
         Ok(()) => {}
         Err(error) if matches!(error.downcast_ref(), Some(StartError::Stopped)) => {
-            return Ok(ExitCode::SUCCESS);
+            return Ok(Ending::Break(ExitCode::SUCCESS));
         }
         Err(error) => {
             node.shutdown().await;
@@ -129,7 +150,7 @@ async fn serve(
         info!(addresses = %node.addresses(), "node is up");
     }
     systemd.notify("READY=1");
-    serve_as_member(&node, leave_timeout, &mut stop).await
+    serve_as_member(&node, &settings.config, stop).await
 }
 
 fn add_listeners(node: &Node, settings: &Settings, log: &Log) {
@@ -143,11 +164,8 @@ fn add_listeners(node: &Node, settings: &Settings, log: &Log) {
 }
 
 /// Serves until a signal, a request to leave, or the removal from the cluster.
-async fn serve_as_member(
-    node: &Node,
-    leave_timeout: Duration,
-    stop: &mut Stop,
-) -> anyhow::Result<ExitCode> {
+async fn serve_as_member(node: &Node, config: &Config, stop: &mut Stop) -> anyhow::Result<Ending> {
+    let leave_timeout = config.leave_timeout;
     let is_leaving = Cell::new(false);
     let requested_leave = async {
         node.leave_requested().await;
@@ -166,12 +184,16 @@ async fn serve_as_member(
         biased;
         signal = stop.next_signal() => {
             info!(reason = signal, "leaving; a second signal stops the process immediately");
-            finish(node, node.stop(leave_timeout), stop).await
+            finish(node, node.stop(leave_timeout), stop).await.map(Ending::Break)
         }
-        () = requested_leave => finish(node, async {}, stop).await,
+        () = requested_leave => finish(node, async {}, stop).await.map(Ending::Break),
         () = removal => {
-            warn!("no longer a member of the cluster; restart this node to join again");
             node.shutdown().await;
+            if let Some(config) = node.config_to_rejoin(config.clone()) {
+                warn!("the cluster has replaced this node while it was unreachable; joining again");
+                return Ok(Ending::Continue(config));
+            }
+            warn!("no longer a member of the cluster; restart this node to join again");
             anyhow::bail!("removed from the cluster");
         }
     }

@@ -43,7 +43,9 @@ pub use node::{Addresses, Environment, Node};
 #[doc(hidden)]
 pub use partition::defrag::{Allocator, AllocatorUsage};
 pub use scatterhoard_cluster::{Secret, SecretError};
-pub use scatterhoard_ring::{ClusterVersion, PartitionCount, PersistenceMode, Sharding, Weight};
+pub use scatterhoard_ring::{
+    ClusterVersion, LostMajority, PartitionCount, PersistenceMode, Sharding, Weight,
+};
 pub use scatterhoard_store::{EventFilter, Policy, UnknownEventClass, UnknownPolicy};
 pub use start_error::StartError;
 

@@ -346,6 +346,18 @@ impl Node {
         }
     }
 
+    /// After [`Self::stopped`]: the settings with which a new node joins the same cluster again, if this one was removed only for
+    /// its silence. `config` are those with which it has started.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn config_to_rejoin(&self, config: Config) -> Option<Config> {
+        let map = self.core.shared.cluster_map.newest()?;
+        let members = map.members.values().map(|it| it.endpoints.peer).collect();
+        (map.recovery.silent.contains(&self.id())
+            && !self.core.control.leave_requested.is_cancelled())
+        .then(|| Config { rejoins: Some((map.cluster, members)), takeover: None, ..config })
+    }
+
     /// Returns when this node was requested to leave over the admin interface, or when it has been drained.
     pub async fn leave_requested(&self) {
         self.core.control.leave_requested.cancelled().await;
@@ -372,6 +384,7 @@ impl Node {
             let needs_no_folder = copies::delete_obsolete(&self.core.partitions).await;
             self.core.partitions.groups_closed.cancel();
             self.core.partitions.groups.close_all().await;
+            recovery::positions::note_stop(&self.core.control).await;
             if needs_no_folder {
                 recovery::ended::broadcast_ended(&self.core.control, self.core.shared.node).await;
             } else {
@@ -444,6 +457,7 @@ impl Node {
 /// Starts the tasks that run before the node is a member.
 async fn start_serving(core: &Arc<ServerContext>, ports: Ports) {
     conf_record::load(&core.control).await;
+    recovery::positions::start(&core.control).await;
     watch_users(core);
     core.shared.tasks.spawn(routing_table::serve(Arc::clone(&core.partitions)));
     core.shared.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.partitions.pubsub)));

@@ -88,6 +88,8 @@ pub(crate) enum SettingError {
     Policy,
     #[error("argument(s) must be one of the following: debug, verbose, notice, warning, nothing")]
     LogLevel,
+    #[error("argument(s) must be one of the following: wait, continue")]
+    LostMajority,
     #[error("the program that embeds this node controls the log")]
     FixedLog,
     #[error(transparent)]

@@ -18,6 +18,9 @@ cluster:
   replicas: 3
   # Copies without which a partition rejects writes. A single node needs 1.
   minReplicas: 2
+  # wait or continue: whether a partition without its majority gives up the last writes of an absent node.
+  # `CONFIG SET lost-majority` changes it in a running cluster.
+  lostMajority: wait
 
 # Behave as a single Redis: port 6379 serves all keys, and transactions and scripts may use any keys.
 # It cannot change later.

@@ -4,6 +4,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use openraft::raft::{AppendEntriesRequest, AppendError};
@@ -20,6 +21,9 @@ use crate::runtime::{self, Receiver, Sender};
 
 /// Maximum number of queued appends from one leader to one local replica. The sender has at most 8 in flight.
 const INBOX_COUNT_MAX: usize = 64;
+
+/// Time for which a response waits until its position is noted. Then the sender gets an error, and retries.
+const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Append {
     pub(crate) request: AppendEntriesRequest<Types>,
@@ -85,6 +89,17 @@ async fn handle_append(group: &RaftReplica, Append { request, reply, .. }: Appen
     codec::encode_append_result(&mut out, &result);
     let (pressure, applied) = (group.state_machine().pressure(), group.applied_index());
     PressureReport { pressure, applied_index: applied }.encode(&mut out);
+    if let (Some(noted), Ok(matched)) = (group.noted.get(), &result)
+        && !noted.covers(*matched)
+    {
+        let (noted, matched) = (Arc::clone(noted), *matched);
+        group.executor.spawn(tasks.track(async move {
+            if tokio::time::timeout(NOTE_TIMEOUT, noted.wait_for(matched)).await.is_ok() {
+                reply.send(out.freeze());
+            }
+        }));
+        return;
+    }
     if !group.durability.is_on() {
         return reply.send(out.freeze());
     }

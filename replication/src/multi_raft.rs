@@ -52,6 +52,7 @@ struct Inner {
     /// The runtimes for partitions, in the order of their next use.
     runtimes: Mutex<VecDeque<Handle>>,
     folder: OnceLock<Arc<Folder>>,
+    position_writer: OnceLock<crate::PositionWriter>,
     /// Cancelled by `close_all`.
     closed: CancellationToken,
     tasks: Tasks,
@@ -77,6 +78,7 @@ impl MultiRaft {
             slow_nodes: watch::Sender::default(),
             runtimes: Mutex::default(),
             folder: OnceLock::new(),
+            position_writer: OnceLock::new(),
             closed: CancellationToken::new(),
             tasks: Tasks::default(),
             shutdown,
@@ -127,6 +129,12 @@ impl MultiRaft {
                     (slots, file),
                 );
                 group.runtime().spawn(self.0.tasks.track(writer));
+            } else if let (GroupId::Controller, Some(write)) =
+                (spec.group, self.0.position_writer.get())
+            {
+                self.0
+                    .tasks
+                    .spawn(Arc::clone(&group).note_positions(Arc::clone(write), maps.clone()));
             }
             self.0.tasks.spawn(Arc::clone(&group).track_leadership());
             self.0.tasks.spawn(Arc::clone(&group).control_elections());
@@ -151,6 +159,11 @@ impl MultiRaft {
     /// Sets the folder for the files of the replicas that are opened from now on. Only the first call has an effect.
     pub fn set_folder(&self, folder: Arc<Folder>) {
         self.0.folder.get_or_init(|| folder);
+    }
+
+    /// Sets the writer for the replicas of the controller that are opened from now on, if there is no folder.
+    pub fn set_position_writer(&self, writer: crate::PositionWriter) {
+        self.0.position_writer.get_or_init(|| writer);
     }
 
     /// Sets the runtimes that get the next replicas of partitions in turn. Otherwise a replica runs where it is opened.
@@ -473,7 +486,7 @@ async fn install_snapshot(
 }
 
 async fn reply_when_synced(group: Arc<RaftReplica>, entry: Option<LogId>, reply: Responder) {
-    if entry.is_some() {
+    if group.durability.needs_entries_for(entry) {
         group.durability.keep_appending();
     }
     if let Some(membership) = reconfiguration::saved_membership(&group, entry).await {

@@ -41,6 +41,7 @@ use crate::{RaftTimers, compaction};
 mod heartbeats;
 mod leadership;
 mod majority_sync;
+pub(crate) mod noted_position;
 mod reshape;
 mod retirement;
 mod role;
@@ -205,6 +206,7 @@ pub struct RaftReplica {
     failure: OnceLock<String>,
     is_retiring: AtomicBool,
     has_retired: AtomicBool,
+    pub(crate) noted: OnceLock<Arc<noted_position::NotedPosition>>,
 }
 
 impl RaftReplica {
@@ -278,6 +280,7 @@ impl RaftReplica {
             failure: OnceLock::new(),
             is_retiring: AtomicBool::new(false),
             has_retired: AtomicBool::new(false),
+            noted: OnceLock::new(),
         })
     }
 
@@ -491,9 +494,14 @@ impl RaftReplica {
     /// acknowledged it recently: its data may then be out of date.
     #[must_use]
     pub fn leader_report(&self) -> Option<LeaderReport> {
-        let CommittedMembers { voters, learners, epoch, .. } = self.members();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
+        // A joint membership still depends on its old voters, so the new ones count as learners.
+        let committed = metrics.committed_membership_config.membership();
+        let voters = committed.get_joint_config().first().cloned().unwrap_or_default();
+        let learners =
+            committed.nodes().map(|(&id, _)| id).filter(|id| !voters.contains(id)).collect();
+        let epoch = epoch_of(committed);
         let recent = Duration::from_millis(2 * u64::from(self.spec.timers.election_ms_max));
         // Use the newest membership, committed or not: its quorum is needed to commit anything.
         let newest = metrics.membership_config.membership();

@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Child, ClusterMap, ClusterVersion, Epoch, Generation, GroupId, InvariantError, Libraries,
-    Member, MemberState, NodeId, Partition, PartitionCount, PartitionId, PersistenceMode,
-    Placement, RemovedMember, Replica, ReplicaCounts, ReplicaId, SlotRange, UserRules,
+    Child, ClusterMap, ClusterVersion, ConfirmedVoters, Epoch, Generation, GroupId, InvariantError,
+    Libraries, LostMajority, Member, MemberState, NodeId, Partition, PartitionCount, PartitionId,
+    PersistenceMode, Placement, RemovedMember, Replica, ReplicaCounts, ReplicaId, SlotRange,
+    UserRules,
 };
 
 /// One entry of the controller's log.
@@ -172,6 +173,39 @@ pub enum MapChange {
         /// A member.
         node: NodeId,
     },
+    /// As [`Self::RecoverPartition`], and [holds its writes](ClusterMap::holds_writes) if the settings require that.
+    RecoverAndHold {
+        /// The partition.
+        partition: PartitionId,
+        /// The new generation: the current one plus 1.
+        generation: Generation,
+        /// The member with the data to start from.
+        survivor: NodeId,
+        /// The epoch that the placement must still have, if the decision depends on it.
+        placement: Option<Epoch>,
+    },
+    /// Lets a recovered partition acknowledge writes.
+    AllowWrites {
+        /// The partition.
+        partition: PartitionId,
+        /// The generation that has enough voters.
+        generation: Generation,
+    },
+    /// Records the voters of partitions, unless their placements have changed.
+    ConfirmVoters {
+        /// With persistence, a majority of each must have synced its membership.
+        voters: Vec<ConfirmedVoters>,
+    },
+    /// As [`Self::RemoveMember`], and records that silence was the only reason.
+    RemoveSilentMember {
+        /// The removed member.
+        node: NodeId,
+    },
+    /// Sets the behaviour after the loss of a majority.
+    SetLostMajority {
+        /// The behaviour.
+        value: LostMajority,
+    },
 }
 
 /// Reason why a change was rejected. The map is unchanged, including its epoch. Every controller replica
@@ -265,6 +299,7 @@ impl ClusterMap {
     ///
     /// # Errors
     /// The change is rejected, and the map is unchanged.
+    #[expect(clippy::too_many_lines, reason = "one short arm per change")]
     pub fn apply_change(&mut self, index: u64, change: &MapChange) -> Result<(), ChangeError> {
         if index <= self.epoch.index {
             return Err(ChangeError::AlreadyApplied(index));
@@ -295,6 +330,19 @@ impl ClusterMap {
             MapChange::RecoverPartition { partition, generation, survivor } => {
                 next.recover_partition(*partition, *generation, *survivor)?;
             }
+            MapChange::RecoverAndHold { partition, generation, survivor, placement } => {
+                next.hold_writes(*partition, *placement)?;
+                next.recover_partition(*partition, *generation, *survivor)?;
+            }
+            MapChange::AllowWrites { partition, generation } => {
+                next.allow_writes(*partition, *generation)?
+            }
+            MapChange::ConfirmVoters { voters } => next.confirm_voters(voters),
+            MapChange::RemoveSilentMember { node } => {
+                next.record_silence(*node);
+                next.remove_member(*node)?;
+            }
+            MapChange::SetLostMajority { value } => next.recovery.lost_majority = *value,
             MapChange::ReplaceReplica { group, replica } => {
                 next.replace_replica(*group, *replica)?
             }
@@ -323,6 +371,7 @@ impl ClusterMap {
             MapChange::CancelReshape { attempt } => drop(next.end_reshape(*attempt)?),
         }
         next.cancel_disturbed_reshapes();
+        next.update_records(self);
         next.check()?;
         *self = next;
         Ok(())

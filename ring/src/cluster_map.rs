@@ -10,7 +10,7 @@ use crate::change::allocate_replica_id;
 use crate::codec::socket_addr;
 use crate::{
     ClusterId, Database, Epoch, Generation, GroupId, InvariantError, NodeId, PartitionId,
-    Partitioning, Persistence, ReplicaId, Slot, SlotRange, Versions,
+    Partitioning, Persistence, RecoveryRecords, ReplicaId, Slot, SlotRange, Versions,
 };
 
 /// Maximum number of partitions. Idle groups cost heartbeats, and every replication round has a fixed cost,
@@ -60,6 +60,8 @@ pub struct ClusterMap {
     /// The last node that was chosen as the master for clients that expect one. It may no longer be a member. Placement
     /// and routing do not depend on it.
     pub master: Option<NodeId>,
+    /// The setting and the records for recoveries.
+    pub recovery: RecoveryRecords,
     pub(crate) next_replica: ReplicaId,
     /// First slot and id of each partition of the sharded database, in slot order.
     partition_starts: Vec<(Slot, PartitionId)>,
@@ -374,6 +376,7 @@ impl ClusterMap {
             users: UserRules::default(),
             persistence: Persistence::default(),
             master: None,
+            recovery: RecoveryRecords::default(),
             next_replica,
             partition_starts: Vec::new(),
         };
@@ -441,6 +444,7 @@ impl ClusterMap {
             users,
             persistence,
             master,
+            recovery,
             next_replica,
         } = parts;
         Self {
@@ -458,6 +462,7 @@ impl ClusterMap {
             users,
             persistence,
             master,
+            recovery,
             next_replica,
             partition_starts: Vec::new(),
         }
@@ -580,6 +585,7 @@ pub(crate) struct Parts {
     pub(crate) users: UserRules,
     pub(crate) persistence: Persistence,
     pub(crate) master: Option<NodeId>,
+    pub(crate) recovery: RecoveryRecords,
     pub(crate) next_replica: ReplicaId,
 }
 
@@ -650,6 +656,7 @@ mod tests {
         let parts = Parts {
             partitioning: None,
             master: None,
+            recovery: RecoveryRecords::default(),
             pending_replicas_min: None,
             cluster,
             epoch,

@@ -14,7 +14,7 @@ use crate::cluster_map::Parts;
 use crate::{
     ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Epoch, Feature, Generation, Libraries,
     MapChange, Member, NodeId, Partition, PartitionId, Partitioning, Persistence, Placement,
-    RemovedMember, ReplicaId, UserRules, Versions,
+    RecoveryRecords, RemovedMember, ReplicaId, UserRules, Versions,
 };
 
 impl Versioned for ClusterMap {
@@ -73,7 +73,7 @@ impl MapChange {
 
 /// Start of a map that requires more than the first cluster version. Its versions and later fields follow, then
 /// the first form, which starts with the cluster id. No cluster has this id, so both forms can stand in any message.
-/// While version 3 is active, the pending minimum of replicas comes last.
+/// The fields of versions 3 and 4 come last, while these are active.
 const VERSIONS_FOLLOW: ClusterId = ClusterId::new(0);
 
 /// Precedes the versions of a map with [`Persistence::is_importing`]. No cluster has this version.
@@ -114,7 +114,7 @@ impl EncodedMap {
         versions: Versions,
         partitioning: Option<Partitioning>,
         (users, persistence): (UserRules, Persistence),
-        (pending_replicas_min, master): (Option<u8>, Option<NodeId>),
+        ((pending_replicas_min, master), recovery): ((Option<u8>, Option<NodeId>), RecoveryRecords),
     ) -> Result<ClusterMap, String> {
         let members = self.members.into_iter().map(|member| (member.node, member)).collect();
         let parts = Parts {
@@ -132,6 +132,7 @@ impl EncodedMap {
             users,
             persistence,
             master,
+            recovery,
             next_replica: self.next_replica,
         };
         ClusterMap::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))
@@ -156,7 +157,11 @@ impl Serialize for ClusterMap {
             let fields = (required, active, &self.partitioning, settings, self.cluster, rest);
             let is_importing = self.persistence.is_importing;
             let has_later_fields = self.versions.allows(Feature::ReplicaChanges);
-            let length = 2 + usize::from(is_importing) + usize::from(has_later_fields);
+            let has_records = self.versions.allows(Feature::RecoveryRecords);
+            let length = 2
+                + usize::from(is_importing)
+                + usize::from(has_later_fields)
+                + usize::from(has_records);
             let mut tuple = serializer.serialize_tuple(length)?;
             tuple.serialize_element(&VERSIONS_FOLLOW)?;
             if is_importing {
@@ -166,6 +171,9 @@ impl Serialize for ClusterMap {
             if has_later_fields {
                 tuple.serialize_element(&(self.pending_replicas_min, self.master))?;
             }
+            if has_records {
+                tuple.serialize_element(&self.recovery)?;
+            }
             tuple.end()
         }
     }
@@ -174,7 +182,7 @@ impl Serialize for ClusterMap {
 impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The length of the longest form. bincode does not write it, and reads only the elements that are requested.
-        deserializer.deserialize_tuple(9, MapVisitor)
+        deserializer.deserialize_tuple(10, MapVisitor)
     }
 }
 
@@ -208,7 +216,11 @@ impl<'de> Visitor<'de> for MapVisitor {
         let rest: EncodedMap = next_field(&mut fields)?;
         let has_later_fields = versions.allows(Feature::ReplicaChanges);
         let later = if has_later_fields { next_field(&mut fields)? } else { (None, None) };
-        rest.into_map(cluster, versions, partitioning, settings, later).map_err(A::Error::custom)
+        let has_records = versions.allows(Feature::RecoveryRecords);
+        let records =
+            if has_records { next_field(&mut fields)? } else { RecoveryRecords::default() };
+        rest.into_map(cluster, versions, partitioning, settings, (later, records))
+            .map_err(A::Error::custom)
     }
 }
 
@@ -392,8 +404,13 @@ mod tests {
 
         let mut unordered = EncodedMap::from(&example());
         unordered.partitions.swap(0, 1);
-        let decoded =
-            unordered.into_map(map.cluster, map.versions, None, Default::default(), (None, None));
+        let decoded = unordered.into_map(
+            map.cluster,
+            map.versions,
+            None,
+            Default::default(),
+            Default::default(),
+        );
         assert_eq!(decoded, Err("entries are not ascending".to_owned()));
     }
 

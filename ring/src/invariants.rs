@@ -131,6 +131,7 @@ impl ClusterMap {
         self.check_slots()?;
         self.check_partitioning()?;
         self.check_persistence()?;
+        self.check_records()?;
         require(Libraries::can_hold(&self.libraries.sources), || InvariantError::Libraries)?;
         let can_hold_users = match self.versions.allows(Feature::Users) {
             true => self.users.encoded.len() <= UserRules::BYTES_MAX,

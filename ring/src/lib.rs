@@ -33,8 +33,9 @@ pub use plan::{
 };
 pub use preference::{RingPoint, ring_points, ring_position};
 pub use recovery::{
-    Configuration, CopyInfo, Decision, Evidence, FolderInfo, LogPosition, Reason, ReplicaInfo,
-    best_copies, decide,
+    Configuration, ConfirmedVoters, CopyInfo, Decision, Evidence, FolderInfo, LastPositions,
+    LogPosition, LostMajority, Reason, RecoveryRecords, ReplicaInfo, best_copies,
+    controller_has_absent, decide,
 };
 pub use replica_counts::ReplicaCounts;
 pub use reshape::{

@@ -161,6 +161,7 @@ impl ClusterMap {
         if !map.members.contains_key(&start.member.node) {
             map.add_member(&start.member, start.replaces, &start.inherits)?;
         }
+        map.update_records(self);
         map.cluster = start.cluster;
         map.persistence.time_ms_min = map.persistence.time_ms_min.max(start.time_ceiling_ms);
         Ok(map.with_sole_controller(start.member.node)?)

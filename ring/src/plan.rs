@@ -17,6 +17,7 @@ mod balance;
 mod cluster_load;
 mod databases;
 mod fixed_count;
+mod held_writes;
 mod layout;
 mod leaders;
 mod led_slots;
@@ -87,6 +88,14 @@ pub struct Observed {
     pub failed_disks: BTreeSet<NodeId>,
     /// Free memory in bytes, of the members that do not evict keys.
     pub free_bytes: BTreeMap<NodeId, u64>,
+    /// Members without any contact for some seconds, in which a restarted node would have joined.
+    pub silent: BTreeSet<NodeId>,
+    /// Members without any contact for `--replace-after`. They stay members while a group waits for them.
+    pub overdue: BTreeSet<NodeId>,
+    /// Partitions that have had a leader for `--replace-after`, and still [hold their writes](ClusterMap::holds_writes).
+    pub held_for_long: BTreeSet<GroupId>,
+    /// Pairs of members that could not serve a partition together, in both orders.
+    pub divided: BTreeSet<(NodeId, NodeId)>,
     /// Leaving members whose time limit has almost expired.
     pub departing: BTreeSet<NodeId>,
     /// True if a member has joined or left within the last 30 s, so that more may follow.
@@ -156,6 +165,8 @@ fn plan_on_ring(
     let repair = None
         .or_else(|| databases::restart_creation(&load))
         .or_else(|| replica_count::restore_replicas(&load))
+        .or_else(|| replica_count::replace_overdue(&load))
+        .or_else(|| held_writes::allow_writes(&load))
         .or_else(|| databases::open_database(&load))
         .or_else(|| replica_count::remove_surplus_replica(&load))
         .or_else(|| leaders::assign_leader(&load))

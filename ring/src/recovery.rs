@@ -12,10 +12,15 @@
 //!   all that the replica has acknowledged. Each commit needs one of them, so the best one has all commits, and the absent
 //!   nodes can make no further one. A live replica becomes final by *retiring*.
 //!
+//! The first proof must always hold. A partition continues without the second if its settings permit that [loss].
+//!
 //! Retiring is visible in the evidence, so any node can continue a recovery that another one has begun.
 
 mod copies;
 mod evidence;
+mod last_positions;
+mod loss;
+mod records;
 #[cfg(test)]
 mod tests;
 
@@ -25,6 +30,8 @@ use std::time::Duration;
 
 pub use self::copies::{CopyInfo, best_copies};
 pub use self::evidence::{Configuration, Evidence, FolderInfo, LogPosition, ReplicaInfo};
+pub use self::last_positions::LastPositions;
+pub use self::records::{ConfirmedVoters, LostMajority, RecoveryRecords};
 use crate::{
     ClusterMap, Feature, Generation, GroupId, NodeId, PersistenceMode, Placement, Replica,
     ReplicaId, SlotRange,
@@ -39,13 +46,15 @@ pub enum Decision {
     Wait(Reason),
     /// These replicas must retire. A recovery follows.
     Retire {
-        /// The live replicas with data.
+        /// The live replicas.
         replicas: Vec<Replica>,
         /// True if they may have a leader, which cannot commit because of failed disks.
         is_stalled: bool,
     },
     /// The next generation starts from the best copies of this node. `None`: no data is left, and any node may start it.
     Recover(Option<NodeId>),
+    /// The same, although absent nodes may have later writes. It holds only while the placement stays the same.
+    RecoverWithLoss(Option<NodeId>),
     /// The group waits until a node or file returns, or an operator gives it up.
     AskOperator(Reason),
 }
@@ -57,6 +66,12 @@ pub enum Reason {
     Absent(BTreeSet<NodeId>),
     /// The present copies suffice. These nodes get `--replace-after` to return, which would save copying their data.
     Expected(BTreeSet<NodeId>),
+    /// These nodes get `--replace-after` to return with the last writes, which the settings permit to lose.
+    ExpectedWithWrites(BTreeSet<NodeId>),
+    /// These nodes may have the last writes. [`LostMajority::Continue`] would give those up.
+    LostMajority(BTreeSet<NodeId>),
+    /// This node has the best copy, but a later generation may have acknowledged writes.
+    Outdated(NodeId),
     /// This node has the best copy, and is not a member.
     NotMember(NodeId),
     /// These files, each with its node, may have had writes that no intact copy has.
@@ -76,13 +91,23 @@ pub fn decide(map: &ClusterMap, group: GroupId, evidence: &Evidence) -> Option<D
     Some(decision)
 }
 
+/// Returns true if a recovery of the controller leaves out nodes that may have votes or copies.
+#[must_use]
+pub fn controller_has_absent(map: &ClusterMap, evidence: &Evidence) -> bool {
+    Case::new(map, GroupId::Controller, evidence).is_some_and(|it| !it.absent().is_empty())
+}
+
 /// The input of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Facts {
     quorum: Quorum,
     /// See [`Case::absent`].
     has_absent: bool,
-    finals: Finals,
+    /// Both proofs: see [`Case::finalist`].
+    finals: Proof,
+    /// Only the first proof: see [`Case::over`].
+    over: Proof,
+    permits_loss: bool,
     /// See [`Case::is_due`].
     is_due: bool,
     /// See [`Case::doubt`].
@@ -96,13 +121,15 @@ enum Quorum {
     Present,
     /// It elects a leader, but too few of its disks work to commit, and so to add the voters that it needs.
     Stalled,
+    /// Its two voters answer, but have long elected no leader: they may not reach each other.
+    Divided,
     /// The replicas that answered elect no leader.
     Missing,
 }
 
-/// The final copies of the current generation, compared with its quorums.
+/// Some replicas of the current generation, compared with its quorums.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Finals {
+enum Proof {
     Enough,
     EnoughAfterRetiring,
     TooFew,
@@ -116,25 +143,34 @@ enum Action {
     Retire,
     RecoverFromAll,
     RecoverFromFinals,
+    ExpectWrites,
+    RetireAll,
+    RecoverWithLoss,
     AskAboutAbsent,
     AskAboutDoubt,
 }
 
 /// The table of cases.
 const fn action(facts: Facts) -> Action {
-    use Finals::{Enough, EnoughAfterRetiring, TooFew};
-    use Quorum::{Missing, Present, Stalled};
-    let Facts { quorum, has_absent, finals, is_due, has_doubt } = facts;
+    use Proof::{Enough, EnoughAfterRetiring, TooFew};
+    use Quorum::{Divided, Missing, Present, Stalled};
+    let Facts { quorum, has_absent, finals, over, permits_loss, is_due, has_doubt } = facts;
     match (quorum, has_absent, finals, is_due, has_doubt) {
         (Present, ..) => Action::Continue,
-        (Stalled, _, EnoughAfterRetiring, ..) => Action::Retire,
-        (Stalled, _, Enough | TooFew, ..) => Action::Continue,
+        (Stalled | Divided, _, EnoughAfterRetiring, ..) => Action::Retire,
+        (Stalled | Divided, _, Enough | TooFew, ..) => Action::Continue,
         (Missing, false, _, _, false) => Action::RecoverFromAll,
         (Missing, false, _, _, true) => Action::AskAboutDoubt,
-        (Missing, true, TooFew, ..) => Action::AskAboutAbsent,
         (Missing, true, Enough | EnoughAfterRetiring, false, _) => Action::Expect,
         (Missing, true, EnoughAfterRetiring, true, _) => Action::Retire,
         (Missing, true, Enough, true, _) => Action::RecoverFromFinals,
+        (Missing, true, TooFew, _, true) => Action::AskAboutAbsent,
+        (Missing, true, TooFew, _, false) => match (over, permits_loss, is_due) {
+            (TooFew, ..) | (_, false, _) => Action::AskAboutAbsent,
+            (Enough | EnoughAfterRetiring, true, false) => Action::ExpectWrites,
+            (EnoughAfterRetiring, true, true) => Action::RetireAll,
+            (Enough, true, true) => Action::RecoverWithLoss,
+        },
     }
 }
 
@@ -202,6 +238,13 @@ impl<'a> Case<'a> {
     fn new(map: &'a ClusterMap, group: GroupId, evidence: &'a Evidence) -> Option<Self> {
         let (generation, slots) = (map.generation(group)?, map.slots_of(group)?);
         let running = evidence.replicas_of(map, group).into_iter();
+        // A removed member cannot be the survivor, and its outdated copy is no reason to wait for an operator.
+        let running = running.filter(|(node, info)| {
+            map.recovery.lost_majority == LostMajority::Wait
+                || map.persistence.is_on()
+                || info.generation >= generation
+                || map.members.contains_key(node)
+        });
         let running = running.map(|(node, info)| (node, CopyInfo::running(info, slots, node)));
         let files = evidence
             .folders
@@ -225,23 +268,39 @@ impl<'a> Case<'a> {
             quorum: self.quorum(),
             has_absent: !absent.is_empty(),
             finals: match finalist {
-                None => Finals::TooFew,
-                Some(_) if live.is_empty() => Finals::Enough,
-                Some(_) => Finals::EnoughAfterRetiring,
+                None => Proof::TooFew,
+                Some(_) if live.is_empty() => Proof::Enough,
+                Some(_) => Proof::EnoughAfterRetiring,
             },
-            is_due: finalist.is_some_and(|it| self.is_due(&it, &absent)),
+            over: self.over(),
+            permits_loss: self.permits_loss(),
+            is_due: finalist.map_or_else(|| self.is_loss_due(), |it| self.is_due(&it, &absent)),
             has_doubt: doubt.is_some(),
         };
+        let replica = |it: &Held| Replica { id: it.info.replica.replica, node: it.holder };
         match action(facts) {
             Action::Continue => Decision::Continue,
             Action::Expect => Decision::Wait(Reason::Expected(absent)),
             Action::Retire => {
-                let replica = |it: &Held| Replica { id: it.info.replica.replica, node: it.holder };
                 let replicas = live.into_iter().map(replica).collect();
                 Decision::Retire { replicas, is_stalled: facts.quorum == Quorum::Stalled }
             }
             Action::RecoverFromAll => self.recover(best),
             Action::RecoverFromFinals => self.recover(self.survivor(|it| self.is_final(it))),
+            Action::ExpectWrites => Decision::Wait(Reason::ExpectedWithWrites(absent)),
+            Action::RetireAll => {
+                let voting = self.running().filter(|it| it.info.replica.votes);
+                Decision::Retire { replicas: voting.map(replica).collect(), is_stalled: false }
+            }
+            Action::RecoverWithLoss => match self.recover(best) {
+                Decision::Recover(survivor) => Decision::RecoverWithLoss(survivor),
+                waiting => waiting,
+            },
+            Action::AskAboutAbsent
+                if facts.over != Proof::TooFew && self.has_choice() && !facts.has_doubt =>
+            {
+                Decision::AskOperator(Reason::LostMajority(absent))
+            }
             Action::AskAboutAbsent => Decision::AskOperator(Reason::Absent(absent)),
             Action::AskAboutDoubt => Decision::AskOperator(doubt.expect("the facts have it")),
         }
@@ -266,17 +325,22 @@ impl<'a> Case<'a> {
             Decision::Retire { replicas, is_stalled } => {
                 assert!(self.map.versions.allows(Feature::Retiring), "all members can retire");
                 assert!(!replicas.is_empty(), "retiring makes progress");
-                assert!(*is_stalled || !self.elects(|_| true), "a working quorum never retires");
+                assert!(
+                    *is_stalled || self.is_divided() || !self.elects(|_| true),
+                    "a working quorum never retires"
+                );
+            }
+            Decision::RecoverWithLoss(_) => {
+                assert!(self.running().all(|it| !it.info.replica.votes), "only absent nodes vote");
+                assert!(self.group != GroupId::Controller, "the controller gives up no entry");
+                assert!(!self.syncs_each(), "the mode always gives up no write");
             }
             Decision::Recover(survivor) => {
                 assert!(!self.elects(|_| true), "a generation with a quorum is never replaced");
-                let is_ended = |half: &BTreeMap<_, _>| {
-                    Share::Half.is_reached(self.count(half, |it| self.is_final(it)), half.len())
-                };
                 let is_proof = |it: &Held| {
                     Some(it.holder) == *survivor
                         && self.is_final(it)
-                        && it.info.halves().iter().all(is_ended)
+                        && self.has_share(&it.info, |it| self.is_final(it), Share::Half)
                 };
                 assert!(
                     self.absent().is_empty() || self.copies.iter().any(is_proof),
@@ -318,6 +382,10 @@ impl<'a> Case<'a> {
             || self.group == GroupId::Controller && promised != PersistenceMode::Off
     }
 
+    fn replace_after(&self) -> Duration {
+        Duration::from_millis(self.map.settings.replace_after_ms.into())
+    }
+
     // The quorum.
 
     fn quorum(&self) -> Quorum {
@@ -328,6 +396,8 @@ impl<'a> Case<'a> {
             return Quorum::Present;
         } else if !self.elects(|_| true) {
             return Quorum::Missing;
+        } else if self.is_divided() {
+            return Quorum::Divided;
         }
         let can_write = |node| !self.evidence.has_failed_disk(node);
         // Such a node can continue in place of the voters that cannot write.
@@ -339,6 +409,16 @@ impl<'a> Case<'a> {
             && (self.voters().any(|node| self.has_ended(node)) || lacks_voter && has_successor)
             && self.has_most_members(can_write);
         if is_stalled { Quorum::Stalled } else { Quorum::Present }
+    }
+
+    /// The link between A and B is cut, and C reaches both. The time is only a hint: they retire, which is the proof. Without C,
+    /// no other placement would help.
+    fn is_divided(&self) -> bool {
+        self.map.versions.allows(Feature::RecoveryRecords)
+            && self.group != GroupId::Controller
+            && self.evidence.leaderless_for >= self.replace_after()
+            && self.evidence.replicas.len() > 2
+            && self.running().any(|it| it.info.halves().iter().any(|half| half.len() == 2))
     }
 
     /// Returns true if a replica on these nodes can be elected by them: in its newest membership, committed or not, each
@@ -410,6 +490,7 @@ impl<'a> Case<'a> {
         let Evidence { replicas, folders, .. } = self.evidence;
         let is_present = |&&member: &&NodeId| {
             replicas.contains_key(&member) && counts(member)
+                || self.last_positions(member).is_some()
                 || folders.iter().any(|(&at, it)| it.processes.contains(&member) && counts(at))
         };
         let members = &self.map.members;
@@ -428,6 +509,10 @@ impl<'a> Case<'a> {
                 // Earlier releases report this while they may still acknowledge.
                 None => !replica.votes && self.map.versions.allows(Feature::Retiring),
                 Some(_) if *is_final => has_ended || *node == copy.holder,
+                // B has crashed. An entry that A and B have committed is in its file only if each commit waits for that.
+                Some(_) if self.map.versions.allows(Feature::RecoveryRecords) => {
+                    has_ended && self.syncs_each()
+                }
                 Some(_) => has_ended && self.map.persistence.promised == PersistenceMode::Always,
             }
     }
@@ -443,22 +528,37 @@ impl<'a> Case<'a> {
 
     /// The best of the copies that are final or can become so, if they are enough for a recovery without the absent nodes.
     fn finalist(&self) -> Option<Survivor<'_>> {
+        let counts = |it: &Held| self.is_final(it) || self.can_retire(it);
+        // A and B vote, and each has all commits. Only the one with the promise of the removed C continues.
+        if self.breaks_tie()
+            && let Some(finalist) = self.with_all_commits(counts, Share::Half)
+            && matches!(finalist.parts[0].0.halves(), [voters] if voters.len() == 2)
+        {
+            return Some(finalist);
+        }
+        let has_lasting_promises =
+            self.map.persistence.is_on() || !self.evidence.last_positions.is_empty();
         let share = match self.group {
             // The controller orders the recoveries of a partition.
             GroupId::Partition(_) => Share::Half,
-            // Its own recoveries meet only in a folder, which keeps its promise.
-            GroupId::Controller if self.map.persistence.is_on() => Share::Majority,
+            // Its own recoveries, by A and B or by B and C, meet only in B, which must keep its promise.
+            GroupId::Controller if has_lasting_promises => Share::Majority,
             GroupId::Controller => return None,
         };
-        let finalist = self.with_all_commits(|it| self.is_final(it) || self.can_retire(it), share);
-        finalist.filter(|_| self.has_most_members(|_| true))
+        self.with_all_commits(counts, share).filter(|_| self.has_most_members(|_| true))
+    }
+
+    fn breaks_tie(&self) -> bool {
+        self.group == GroupId::Controller
+            && self.evidence.has_tie_breaker
+            && self.map.members.keys().any(|&it| self.evidence.has_folder_of(it))
     }
 
     /// Returns true if the absent nodes are not waited for any longer. They get `--replace-after` at a cold start, and if
     /// nothing but their silence is wrong. They get no time in a running cluster if none is a voter, or if another voter is gone: the
     /// outage has begun with that.
     fn is_due(&self, finalist: &Survivor<'_>, absent: &BTreeSet<NodeId>) -> bool {
-        let wait = Duration::from_millis(self.map.settings.replace_after_ms.into());
+        let wait = self.replace_after();
         let halves = finalist.parts[0].0.halves();
         let lacks_voter = halves.iter().flat_map(BTreeMap::values).any(|it| absent.contains(it));
         if !lacks_voter && !self.evidence.replicas.is_empty() {
@@ -467,6 +567,8 @@ impl<'a> Case<'a> {
             self.evidence.folders.get(&finalist.node).is_some_and(|it| it.uptime >= wait)
         } else {
             halves.iter().any(|half| self.count(half, |it| self.is_final(it)) > 0)
+                || self.voters().any(|node| self.stands_in_for(finalist.parts[0].0, node))
+                || self.breaks_tie()
                 || self.evidence.leaderless_for >= wait
         }
     }
@@ -489,8 +591,17 @@ impl<'a> Case<'a> {
         };
         let is_complete = !halves.is_empty()
             && !self.copies.iter().any(has_later_voters)
-            && halves.iter().all(|half| share.is_reached(self.count(half, counts), half.len()));
+            && self.has_share(best.parts[0].0, counts, share);
         is_complete.then_some(best)
+    }
+
+    /// Returns true if this share of the winner's voters has such a copy, or needs none.
+    fn has_share(&self, winner: &CopyInfo, counts: impl Fn(&Held) -> bool, share: Share) -> bool {
+        winner.halves().iter().all(|half| {
+            let mut others = half.clone();
+            others.retain(|_, &mut node| !self.stands_in_for(winner, node));
+            share.is_reached(half.len() - others.len() + self.count(&others, &counts), half.len())
+        })
     }
 
     /// The number of voters that have such a copy with whole data, and no damaged one. Clones count once.
@@ -560,11 +671,25 @@ impl<'a> Case<'a> {
         let files = Vec::from_iter(needed.map(|(it, damage)| (it.holder, damage)));
         if !files.is_empty() {
             return Some(Reason::Damaged(files));
+        } else if let Some(best) = best.filter(|it| self.is_outdated(it.parts[0].0)) {
+            return Some(Reason::Outdated(best.node));
         }
         // The node with the promise may have created the next generation.
         let voters = self.voters().chain(self.placement.nodes()).chain(*promised_to);
-        let unwitnessed = voters.filter(|node| unwitnessed.contains(node)).min();
+        let is_known = |node| self.knows_decisions_of(parts.first().map(|it| it.0), node);
+        let unwitnessed =
+            voters.filter(|&node| unwitnessed.contains(&node) && !is_known(node)).min();
         unwitnessed.filter(|_| self.group == GroupId::Controller).map(Reason::Unwitnessed)
+    }
+
+    /// Returns true if the copy would undo a whole generation: A pauses, B continues alone, deletes a key and crashes, and A
+    /// resumes with that key. The map has each generation before its first write. With folders, so has a file.
+    fn is_outdated(&self, copy: &CopyInfo) -> bool {
+        self.map.versions.allows(Feature::RecoveryRecords)
+            && self.map.recovery.lost_majority == LostMajority::Wait
+            && !self.map.persistence.is_on()
+            && matches!(self.group, GroupId::Partition(id) if self.map.partitions[&id].is_open)
+            && copy.replica.generation < self.generation
     }
 
     /// Returns true if the parts have all commits that a damaged copy may have had: they are of a later generation, or

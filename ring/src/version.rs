@@ -77,6 +77,8 @@ pub enum Feature {
     KeyMoves,
     /// Replicas that retire for a recovery, files that are marked as final, and failed disks in gossip.
     Retiring,
+    /// The records for recoveries in the cluster map, and the last positions of ended processes.
+    RecoveryRecords,
     /// A recovery sets back the time of a partition, and its fencing tokens stay ahead.
     TimeReset,
     /// The steps of moves in a data file that lacks the entries around them.
@@ -112,6 +114,7 @@ impl Feature {
             | Self::Persistence
             | Self::OneServer
             | Self::KeyMoves => ClusterVersion(2),
+            Self::RecoveryRecords => ClusterVersion(4),
             Self::Retiring
             | Self::TimeReset
             | Self::WholeRuns
@@ -141,6 +144,7 @@ impl Feature {
             Self::KeyMoves => "MOVE",
             Self::LaterWrites => "INCREX, XDELEX, XACKDEL, DELREF, ACKED or BF.INSERT",
             Self::Excerpts => "a moved key in a snapshot",
+            Self::RecoveryRecords => "lost-majority",
             Self::Retiring => "a recovery with live replicas",
             Self::WholeRuns => "a forwarded command for a whole partition",
             Self::OneMaster => "one master",

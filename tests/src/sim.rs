@@ -45,5 +45,6 @@ pub use disk::{DiskFault, SimDisk};
 pub use host::ProcessState;
 pub use invariants::Coverage;
 pub use net::TurmoilNet;
+pub use state_dir::StateFault;
 pub use talk::Connection;
 pub use trace::Trace;

@@ -43,6 +43,7 @@ const NODE_FLAGS: [&str; 48] = [
     "--admin-token-file",
     "--protected-mode",
     "--replace-after",
+    "--lost-majority",
     "--write-timeout",
     "--script-timeout",
     "--any-key-database-0",

@@ -433,7 +433,7 @@ async fn lost_groups_response(core: &Arc<AdminContext>) -> Response<Body> {
 
 async fn confirm_node_ended(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
     match recovery::ended::confirm_ended(&core.control, name).await {
-        Ok(_) => text_response(StatusCode::ACCEPTED, format!("{name} counts as ended\n")),
+        Ok(()) => text_response(StatusCode::ACCEPTED, format!("{name} counts as ended\n")),
         Err(reason) => text_response(StatusCode::CONFLICT, format!("{reason}\n")),
     }
 }

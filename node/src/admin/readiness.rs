@@ -78,13 +78,19 @@ pub(crate) fn not_ready(core: &AdminContext) -> Vec<String> {
         let lost = core.control.recovery.lost_groups().pop_first();
         reasons.extend(lost.map(|(group, reason)| format!("{group} {reason}")));
     }
-    let routes = core.partitions.routing.load();
-    let lacking = routes.all_local().filter(|it| it.leads() && it.group.lacks_voters());
-    reasons.extend(
-        lacking.map(|it| format!("partition {} accepts writes when it has more replicas", it.id)),
-    );
+    reasons.extend(held_writes(core, &map));
     reasons.extend(stalled.iter().map(stalled_text));
     reasons
+}
+
+/// A reason for each recovered partition that serves only reads.
+pub(super) fn held_writes(core: &AdminContext, map: &ClusterMap) -> Vec<String> {
+    let routes = core.partitions.routing.load();
+    let held = map.partitions.keys().filter(|&&id| {
+        map.holds_writes(GroupId::Partition(id))
+            || routes.local(id).is_some_and(|it| it.leads() && it.group.lacks_voters())
+    });
+    held.map(|id| format!("partition {id} accepts writes when it has more replicas")).collect()
 }
 
 /// A line for each partition, with the further failures that it survives.

@@ -22,7 +22,8 @@ use std::time::Duration;
 
 use scatterhoard_cluster::Secret;
 use scatterhoard_ring::{
-    ClusterVersion, PersistenceMode, Sharding, VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX, Weight,
+    ClusterId, ClusterVersion, LostMajority, PersistenceMode, Sharding, VIRTUAL_NODES_DEFAULT,
+    VIRTUAL_NODES_MAX, Weight,
 };
 use scatterhoard_store::{EventFilter, Policy, Trim};
 
@@ -551,6 +552,19 @@ declare_settings! {
             },
             config_set: ["activedefrag"],
         },
+        /// For a new cluster: the behaviour of a partition that can continue only without its last writes.
+        lost_majority: LostMajority = LostMajority::Wait => {
+            format: OneOf(&[LostMajority::Wait, LostMajority::Continue], LostMajority::name),
+            flag: Flag {
+                name: "lost-majority", value: "wait|continue", section: Section::Bootstrap,
+                help: "If a partition has lost its majority, and an absent node may have its last writes: wait \
+                       (for that node or an operator) or continue (without them, after --replace-after; for \
+                       data that can be loaded again). CONFIG SET changes it later",
+            },
+        },
+        /// The cluster that has removed this node for its silence, with the addresses of its members. The node creates no other.
+        #[doc(hidden)]
+        rejoins: Option<(ClusterId, Vec<SocketAddr>)> = None,
         /// Order in which the commands of one connection to the any-key port take effect.
         any_key_order: AnyKeyOrder = AnyKeyOrder::Partition => {
             format: OneOf(&[AnyKeyOrder::Partition, AnyKeyOrder::Strict], AnyKeyOrder::name),

@@ -3,7 +3,7 @@
 //!
 //! A folder does not prove that its process has ended, with one exception: the only member of a cluster starts at any
 //! address. It takes a new cluster id then. Otherwise an old copy of its folder could create a generation that the
-//! members of a cluster that has grown since would adopt.
+//! members of a cluster that has grown since would adopt. After a clean stop of all members, `recovery/relocation.rs` does the same.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -164,8 +164,12 @@ impl<'a> Restart<'a> {
                 "it compares its data folder with those of the other nodes".to_owned(),
             ));
         };
+        if collection.follow_relocation(core, self.storage).await {
+            return Ok(Round::Waiting("another node starts the cluster".to_owned()));
+        }
         self.check_folder(&collection)
             .map_err(|it| StartError::Refused(format!("--data-dir: {}: {it}", self.path())))?;
+        let relocates = !self.is_alone_in(&map) && collection.relocate();
         let decision = collection.decide(GroupId::Controller, Duration::ZERO);
         let others = || {
             collection.answers.of(map.cluster).filter(|(_, it)| it.info.node != core.shared.node)
@@ -192,7 +196,13 @@ impl<'a> Restart<'a> {
             reason = refusal;
         }
         let ended = &collection.evidence.ended;
-        let make = |map: &ClusterMap| self.first_map(&collection, map, (map.cluster, ended));
+        let make = |map: &ClusterMap| {
+            let mut first = self.first_map(&collection, map, (map.cluster, ended))?;
+            if relocates {
+                collection.record_relocation(core, &mut first);
+            }
+            Ok(first)
+        };
         match controller::advance(core, &collection, decision, make).await {
             Ok(Some(map)) => self.start(map, &others().map(|(addr, _)| addr).collect()).await,
             Ok(None) => Ok(Round::Waiting(reason)),
@@ -365,7 +375,12 @@ impl<'a> Restart<'a> {
             cluster,
             time_ceiling_ms: ceilings.max().unwrap_or(0),
         };
-        map.cold_start(&start)
+        let mut first = map.cold_start(&start)?;
+        if cluster != map.cluster {
+            // This folder may be an old copy, which no other must follow.
+            first.recovery.relocated_by.clear();
+        }
+        Ok(first)
     }
 
     async fn start(

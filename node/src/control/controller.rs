@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_ring::{
-    ClusterMap, Epoch, GroupId, LeaderReport, LeaderReports, MapChange, MemberState, NodeId,
-    Observed, known_to_all, plan,
+    ClusterMap, Epoch, Feature, GroupId, LeaderReport, LeaderReports, MapChange, MemberState,
+    NodeId, Observed, known_to_all, plan,
 };
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -35,6 +35,9 @@ const GAP_MAX: Duration = Duration::from_millis(1500);
 /// Interval between the reports of a leader, and maximum age of a valid report.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
+
+/// A member counts as silent after this time. A node that answers has joined by then.
+const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// Maximum number of changes in one round. Further changes wait for the next round.
 const CHANGES_COUNT_MAX: usize = 16;
@@ -218,11 +221,15 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             failed_disks: health::members_with_failed_disks(core),
             free_bytes,
             departing,
+            silent: unseen.unseen_for(SILENT_AFTER),
+            overdue: unseen.unseen_for(replace_after(&map)),
+            held_for_long: unseen.find_held_for_long(&map, &reports),
+            divided: core.recovery.divided.all(),
             has_changing_members: core.leader_reports.has_changing_members(),
             defers_reshapes: core.reshapes.are_deferred(),
         };
         let planned = || plan(&map, &reports, &observed).filter(|_| sees_majority);
-        let change = to_remove.map(|node| MapChange::RemoveMember { node }).or_else(planned);
+        let change = to_remove.map(|node| removal(core, &map, node)).or_else(planned);
         let Some(change) = change else { return };
         info!(?change, "proposing a change of the cluster map");
         match controller_client::propose(core, &change).await {
@@ -230,6 +237,18 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             Ok(Err(error)) => return warn!(%error, "planned change rejected"),
             Err(error) => return warn!(%error, "proposal failed"),
         }
+    }
+}
+
+fn replace_after(map: &ClusterMap) -> Duration {
+    Duration::from_millis(map.settings.replace_after_ms.into())
+}
+
+fn removal(core: &ControlContext, map: &ClusterMap, node: NodeId) -> MapChange {
+    match map.versions.allows(Feature::RecoveryRecords) && !core.recovery.ended(map).contains(&node)
+    {
+        true => MapChange::RemoveSilentMember { node },
+        false => MapChange::RemoveMember { node },
     }
 }
 
@@ -248,9 +267,30 @@ fn is_dispensable(map: &ClusterMap, reports: &LeaderReports, node: NodeId) -> bo
 struct UnseenMembers {
     last_check: Option<Instant>,
     unseen_since: BTreeMap<NodeId, Instant>,
+    /// The time since when each recovered partition with a leader has waited for members.
+    held_since: BTreeMap<GroupId, Instant>,
 }
 
 impl UnseenMembers {
+    fn unseen_for(&self, time: Duration) -> BTreeSet<NodeId> {
+        self.unseen_since.iter().filter(|it| it.1.elapsed() >= time).map(|it| *it.0).collect()
+    }
+
+    fn find_held_for_long(
+        &mut self,
+        map: &ClusterMap,
+        reports: &LeaderReports,
+    ) -> BTreeSet<GroupId> {
+        let since = |group| self.held_since.get(&group).copied().unwrap_or_else(Instant::now);
+        let held = reports.keys().filter(|&&group| map.holds_writes(group));
+        self.held_since = held.map(|&group| (group, since(group))).collect();
+        self.held_since
+            .iter()
+            .filter(|it| it.1.elapsed() >= replace_after(map))
+            .map(|it| *it.0)
+            .collect()
+    }
+
     /// A member that has been unresponsive for the time in the cluster settings.
     fn find_unresponsive(
         &mut self,
@@ -266,7 +306,7 @@ impl UnseenMembers {
         for &node in map.members.keys().filter(|&&node| !is_seen(node)) {
             self.unseen_since.entry(node).or_insert(now);
         }
-        let timeout = Duration::from_millis(map.settings.replace_after_ms.into());
+        let timeout = replace_after(map);
         self.unseen_since.iter().find(|&(_, &since)| now - since >= timeout).map(|(&node, _)| node)
     }
 }

@@ -117,7 +117,7 @@ async fn admission_with_folder(
         )));
     }
     ended::merge_decisions(core, map, &answer);
-    let ended = core.recovery.ended();
+    let ended = core.recovery.ended(map);
     let moved = folder
         .processes
         .iter()

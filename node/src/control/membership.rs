@@ -64,12 +64,8 @@ const PARTITIONS_WITHOUT_RESHAPES: u16 = 8;
 /// # Errors
 /// The cluster rejected this node for a permanent reason.
 pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), StartError> {
-    // With exclusive names, `--join` resolves to all nodes, and remembered addresses may now belong to other
-    // nodes.
-    let remembered = match core.shared.exclusive_name() {
-        Some(_) => None,
-        None => state_file::load(core).await,
-    };
+    let remembered = remembered_members(core).await;
+    let names = remembered.as_ref().map(|it| it.names.clone()).unwrap_or_default();
     let mut discovery = Discovery::new(remembered);
     loop {
         if core.shared.shutdown.is_cancelled() {
@@ -77,6 +73,10 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
         }
         let round = discovery.query_all(core).await;
         let reason = match takeover::restrict(&core.shared.config, core.bootstrap.decide(&round)) {
+            // Its cluster has continued without it, and may have moved to other addresses.
+            BootstrapStep::Create if core.shared.config.rejoins.is_some() => {
+                "it was removed from its cluster, and finds no member; restart it if the cluster has ended".to_owned()
+            }
             BootstrapStep::Create if core.bootstrap.advance(round.unanswered()) => {
                 let unanswered = round.unanswered();
                 if !unanswered.is_empty() {
@@ -102,6 +102,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
             }
             BootstrapStep::Wait(reason) => {
                 core.bootstrap.withdraw();
+                core.recovery.missing.record(&round, &names);
                 let advice = "check --join; if no cluster exists, `hoard bootstrap` creates one without nodes \
                               that do not answer";
                 discovery.with_state_file(core, format!("{reason}; {advice}"))
@@ -118,6 +119,19 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
             () = core.shared.shutdown.cancelled() => {}
             () = tokio::time::sleep(RETRY_INTERVAL) => {}
         }
+    }
+}
+
+async fn remembered_members(core: &ControlContext) -> Option<KnownMembers> {
+    match (core.shared.exclusive_name(), core.shared.config.rejoins.clone()) {
+        // `--join` resolves to all nodes, and remembered addresses may now belong to other nodes.
+        (Some(_), _) => None,
+        (None, Some((cluster, members))) => Some(KnownMembers {
+            cluster,
+            members: members.into_iter().collect(),
+            names: BTreeMap::new(),
+        }),
+        (None, None) => state_file::load(core).await,
     }
 }
 
@@ -367,6 +381,7 @@ async fn create_cluster(
     let epoch = Epoch { generation, index: 0 };
     let map = first_map(config, cluster, settings, own_member(core), epoch)
         .and_then(|map| map.with_users(core.shared.users.seed.clone()))
+        .and_then(|map| map.with_lost_majority(config.lost_majority))
         .and_then(|map| map.with_persistence(mode.unwrap_or_default()))
         .map_err(|error| StartError::Refused(error.to_string()))?;
     let map = Arc::new(takeover::mark(core, map)?);
@@ -414,7 +429,10 @@ pub(super) async fn join(
     let to = Target { node: NodeId::new(0), addr: first };
     let by = Instant::now() + 4 * REQUEST_TIMEOUT;
     match FetchMapRequest.call(&core.shared.peers, to, by).await {
-        Ok(map) => check_settings(core, &map.settings)?,
+        Ok(map) => {
+            core.recovery.missing.record_member(first, &map);
+            check_settings(core, &map.settings)?;
+        }
         // If the map is of a later cluster version, the controller refuses this node, and says why.
         Err(CallError::Malformed(_)) => {}
         Err(error) => return Ok(Some(format!("join request to {first} failed: {error}"))),

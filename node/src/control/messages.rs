@@ -5,8 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use scatterhoard_ring::{
-    ClusterId, ClusterMap, ClusterVersion, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport, Member,
-    NodeId, PartitionCount, PartitionId, PersistenceMode, ReplicaCounts, ReplicaId, ReplicaInfo,
+    ClusterId, ClusterMap, ClusterVersion, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport,
+    LostMajority, Member, NodeId, PartitionCount, PartitionId, PersistenceMode, ReplicaCounts,
+    ReplicaId, ReplicaInfo,
 };
 use scatterhoard_wire::{Versioned, socket_addr};
 use serde::de::Error as _;
@@ -264,6 +265,8 @@ pub(crate) enum MetadataAction {
         replaces: Option<NodeId>,
         node: NodeId,
     },
+    /// Sent only if the cluster version has this setting.
+    SetLostMajority(LostMajority),
 }
 
 /// Answer to a [`MetadataRequest`].

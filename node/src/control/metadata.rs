@@ -153,6 +153,7 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
             MapChange::SetLibraries { replaces, sources }
         }
         MetadataAction::SetUsers { replaces, encoded } => MapChange::SetUsers { replaces, encoded },
+        MetadataAction::SetLostMajority(value) => MapChange::SetLostMajority { value },
         MetadataAction::SetPersistence(mode) => MapChange::SetPersistence { mode },
         MetadataAction::SetMaster { replaces, node } => {
             // Otherwise two nodes that do not reach each other would replace each other for ever.

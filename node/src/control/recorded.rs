@@ -15,8 +15,10 @@ use super::controller_client::LeaveMode;
 use super::messages::*;
 use super::metadata::MetadataError;
 use super::recovery::answer::{Answer, AnswerWithFinals, FinalsRequest, FolderRequest};
-use super::recovery::ballot::SavedPromiseRequest;
+use super::recovery::ballot::{NotedPromiseRequest, SavedPromiseRequest};
+use super::recovery::positions::PositionsResponse;
 use super::recovery::retire::RetireRequest;
+use super::recovery::without_map::{LostGroups, OperatorRequest};
 
 const NODE: NodeId = NodeId::new(2);
 const GROUP: GroupId = GroupId::Partition(PartitionId::new(3));
@@ -143,6 +145,7 @@ fn control_messages_are_those_of_earlier_releases() {
     let mut transcript = Transcript::open("0.1.1/control.txt");
     check_changes(&mut transcript, &mut variants);
     check_folders(&mut transcript, &mut variants);
+    check_recoveries(&mut Transcript::open("0.1.3/control.txt"), &mut variants);
     // Messages contain maps, whose variants are in this recording.
     for block in Transcript::open("0.1.1/map.txt").blocks().filter(|it| it.get("map").is_some()) {
         let map = ClusterMap::decode(&block.bytes("map")).unwrap();
@@ -216,4 +219,19 @@ fn check_folders(transcript: &mut Transcript, variants: &mut Variants) {
     let requests =
         json!([{"known_epoch": epoch(300), "action": {"SetMaster": {"replaces": 4, "node": 5}}}]);
     transcript.check_serde::<MetadataRequest>("a new master", variants, requests);
+}
+
+fn check_recoveries(transcript: &mut Transcript, variants: &mut Variants) {
+    let epoch = json!({"generation": 1, "index": 300});
+    let requests = ["Wait", "Continue"]
+        .map(|it| json!({"known_epoch": epoch, "action": {"SetLostMajority": it}}));
+    transcript.check_serde::<MetadataRequest>("lost majority", variants, json!(requests));
+    let logs = json!([["Controller", 2, {"term": 5, "leader": 8, "index": 9}]]);
+    let last = json!({"cluster": 7, "node": 4, "logs": logs, "epoch": epoch, "promised": 3});
+    transcript.check_serde::<PositionsResponse>("positions", variants, json!([last, null]));
+    let promise = json!({"ballot": {"generation": 2, "round": 3, "node": 4}, "epoch": epoch});
+    let requests = json!([{"promise": promise, "present": [4, 5]}]);
+    transcript.check_serde::<NotedPromiseRequest>("noted promise", variants, requests);
+    transcript.check_serde::<OperatorRequest>("operator requests", variants, json!(["n3", null]));
+    transcript.check_serde::<LostGroups>("lost groups", variants, json!([{"Controller": "waits"}]));
 }

@@ -9,9 +9,15 @@ pub(crate) mod answer;
 pub(crate) mod ballot;
 pub(crate) mod collect;
 pub(crate) mod controller;
+mod divided;
 pub(crate) mod ended;
 mod explain;
+pub(crate) mod lost_majority;
+pub(crate) mod positions;
+mod relocation;
 pub(crate) mod retire;
+mod voters;
+pub(crate) mod without_map;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -20,8 +26,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_ring::{
-    ClusterMap, Decision, Epoch, Generation, GroupId, MapChange, MemberState, NodeId, PartitionId,
-    PersistenceMode, Placement, ReplicaId,
+    ClusterMap, Decision, Epoch, Feature, Generation, GroupId, MapChange, MemberState, NodeId,
+    PartitionId, PersistenceMode, Placement, ReplicaId,
 };
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -69,6 +75,9 @@ pub(crate) struct Recovery {
     /// Time when each member was last connected.
     last_connected: Mutex<BTreeMap<NodeId, Instant>>,
     pub(crate) promise: ballot::PromiseState,
+    pub(crate) positions: Arc<positions::Positions>,
+    pub(crate) divided: divided::DividedPairs,
+    pub(crate) missing: without_map::MissingNodes,
     /// Another node has determined that this node should recover the controller.
     pub(crate) recovery_requested: Notify,
 }
@@ -109,9 +118,9 @@ impl Recovery {
         self.reported_ended.lock().clone()
     }
 
-    /// All nodes that are known to have ended because of a report.
-    pub(super) fn ended(&self) -> BTreeSet<NodeId> {
-        &self.reported_ended() | &self.moved.lock()
+    /// All nodes that are known to have ended because of a report, or of a start at new addresses.
+    pub(super) fn ended(&self, map: &ClusterMap) -> BTreeSet<NodeId> {
+        &(&self.reported_ended() | &self.moved.lock()) | &map.recovery.relocated
     }
 
     fn record_loss(&self, group: GroupId, reason: String) {
@@ -125,6 +134,9 @@ impl Recovery {
 
 /// Finds and recovers lost groups, until shutdown.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
+    lost_majority::check_flag(&core);
+    core.shared.spawn(voters::serve(Arc::clone(&core)));
+    core.shared.spawn(divided::serve(Arc::clone(&core)));
     let mut leaderless = LeaderlessGroups::default();
     let mut last_collection: Option<Instant> = None;
     loop {
@@ -290,27 +302,34 @@ pub(super) async fn recover(core: &Arc<ControlContext>, lost: &BTreeMap<GroupId,
                 core.recovery.record_loss(group, collection.explain(&reason));
             }
             Decision::Retire { replicas, is_stalled } => {
+                core.recovery.divided.record(&collection.cluster_map, group);
                 retire::request(core, &collection, &replicas, is_stalled);
             }
             Decision::Recover(survivor) => {
-                recover_partition(core, &collection, partition, survivor).await
+                recover_partition(core, &collection, partition, survivor, None).await
+            }
+            Decision::RecoverWithLoss(survivor) => {
+                let placement = collection.cluster_map.placement(group).map(|it| it.epoch);
+                recover_partition(core, &collection, partition, survivor, placement).await
             }
         }
     }
 }
 
+/// `placement`: the epoch on which a recovery with a loss depends.
 async fn recover_partition(
     core: &Arc<ControlContext>,
     collection: &Collection,
     partition: PartitionId,
     survivor: Option<NodeId>,
+    placement: Option<Epoch>,
 ) {
     let map = &collection.cluster_map;
     let generation = map.generation(GroupId::Partition(partition)).and_then(next_generation);
     let node = survivor
         .or_else(|| choose_node(collection, partition, &core.leader_reports.known_members(map)));
     let Some((generation, node)) = generation.zip(node) else { return };
-    if survivor.is_some() && collection.keeps_promise() {
+    if survivor.is_some() && placement.is_none() && collection.keeps_promise() {
         info!(%partition, %node, "recovering the partition from its best copy");
     } else {
         // Without persistence, the survivor counts it.
@@ -323,7 +342,11 @@ async fn recover_partition(
              data that only the lost nodes had is lost"
         );
     }
-    let change = MapChange::RecoverPartition { partition, generation, survivor: node };
+    let may_hold = map.versions.allows(Feature::RecoveryRecords) && map.members.len() > 1;
+    let change = match may_hold || placement.is_some() {
+        true => MapChange::RecoverAndHold { partition, generation, survivor: node, placement },
+        false => MapChange::RecoverPartition { partition, generation, survivor: node },
+    };
     propose(core, &change).await;
 }
 
@@ -371,6 +394,9 @@ pub(crate) async fn collect_lost_groups(
         Err(error @ CollectError::UnknownMap { .. }) => {
             return Ok(BTreeMap::from([(GroupId::Controller, error.to_string())]));
         }
+        Err(error @ CollectError::NoMap) => {
+            return without_map::lost_groups(core).await.ok_or(error);
+        }
         collection => collection?,
     };
     let map = Arc::clone(&collection.cluster_map);
@@ -379,11 +405,16 @@ pub(crate) async fn collect_lost_groups(
     let lost_groups = map.groups().filter_map(|(group, ..)| {
         let reason = match collection.decide(group, Duration::ZERO) {
             Decision::Continue => return None,
-            Decision::Wait(_) | Decision::Retire { .. } | Decision::Recover(_) if is_blocked => {
+            Decision::Wait(_)
+            | Decision::Retire { .. }
+            | Decision::Recover(_)
+            | Decision::RecoverWithLoss(_)
+                if is_blocked =>
+            {
                 "waits for the controller, which recovers partitions".to_owned()
             }
             Decision::Wait(reason) | Decision::AskOperator(reason) => collection.explain(&reason),
-            Decision::Retire { .. } | Decision::Recover(_) => {
+            Decision::Retire { .. } | Decision::Recover(_) | Decision::RecoverWithLoss(_) => {
                 // Only the attempts of this node show whether the ballot fails.
                 let obstacle = core.recovery.lost_groups().remove(&group);
                 let obstacle = obstacle.filter(|_| group == GroupId::Controller);

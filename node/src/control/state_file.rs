@@ -2,7 +2,7 @@
 //! contacts them before it creates a cluster. The file contains no keys and no votes: a node without it is
 //! equally safe, but may take longer to find its cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -28,6 +28,12 @@ pub trait StateDir: Send + Sync + 'static {
 
     /// Replaces a file. If this fails or the process ends, the old content stays.
     fn write<'a>(&'a self, name: &'a str, content: String) -> BoxFuture<'a, io::Result<()>>;
+
+    /// Deletes a file, if it exists. Implement it only if both this and [`Self::write`] survive a power cut once they have
+    /// returned. Without it, more recoveries need an operator.
+    fn remove<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, io::Result<()>> {
+        std::future::ready(Err(io::ErrorKind::Unsupported.into())).boxed()
+    }
 
     /// The path of a file, for log messages.
     fn path(&self, name: &str) -> PathBuf;
@@ -56,6 +62,19 @@ impl StateDir for SystemStateDir {
         run_blocking(move || replace_file(&path, &content)).boxed()
     }
 
+    fn remove<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<()>> {
+        let path = self.path(name);
+        let unless_missing = |error: io::Error| match error.kind() {
+            io::ErrorKind::NotFound => Ok(()),
+            _ => Err(error),
+        };
+        run_blocking(move || {
+            std::fs::remove_file(&path).or_else(unless_missing)?;
+            sync_parent(&path).or_else(unless_missing)
+        })
+        .boxed()
+    }
+
     fn path(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
@@ -79,7 +98,12 @@ fn replace_file(path: &Path, content: &str) -> io::Result<()> {
     let mut file = std::fs::File::create(&new)?;
     io::Write::write_all(&mut file, content.as_bytes())?;
     file.sync_all()?;
-    std::fs::rename(new, path)
+    std::fs::rename(new, path)?;
+    sync_parent(path)
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    std::fs::File::open(path.with_file_name("."))?.sync_all()
 }
 
 /// Members of the cluster, as the last run stored them.
@@ -88,6 +112,8 @@ pub(crate) struct KnownMembers {
     pub(crate) cluster: ClusterId,
     /// Peer addresses of the other members.
     pub(crate) members: BTreeSet<SocketAddr>,
+    /// The same by name, for an operator. Files of earlier releases have none.
+    pub(crate) names: BTreeMap<String, SocketAddr>,
 }
 
 /// The file's content.
@@ -96,19 +122,27 @@ struct FileContent {
     cluster: String,
     name: String,
     members: BTreeSet<SocketAddr>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    names: BTreeMap<String, SocketAddr>,
 }
 
 impl KnownMembers {
     fn from_map(core: &ControlContext, map: &ClusterMap) -> Self {
         let others = map.members.values().filter(|member| member.node != core.shared.node);
+        let names = others.clone().map(|it| (it.name.clone(), it.endpoints.peer)).collect();
         let addresses = others.map(|member| member.endpoints.peer);
         let members = addresses.filter(|&addr| addr != core.shared.endpoints.peer).collect();
-        Self { cluster: map.cluster, members }
+        Self { cluster: map.cluster, members, names }
     }
 
     fn to_toml(&self, name: &str) -> String {
         let cluster = self.cluster.to_string();
-        let content = FileContent { cluster, name: name.to_owned(), members: self.members.clone() };
+        let content = FileContent {
+            cluster,
+            name: name.to_owned(),
+            members: self.members.clone(),
+            names: self.names.clone(),
+        };
         let toml = toml::to_string(&content).expect("texts and addresses are valid TOML values");
         format!("{HEADER}{toml}")
     }
@@ -118,7 +152,11 @@ impl KnownMembers {
             toml::from_str(text).map_err(|error| error.message().to_owned())?;
         let cluster = u128::from_str_radix(&content.cluster, 16).ok().filter(|&id| id != 0);
         let cluster = cluster.ok_or("the cluster id is not a hexadecimal number")?;
-        Ok(Self { cluster: ClusterId::new(cluster), members: content.members })
+        Ok(Self {
+            cluster: ClusterId::new(cluster),
+            members: content.members,
+            names: content.names,
+        })
     }
 }
 
@@ -151,7 +189,7 @@ pub(crate) async fn load(core: &ControlContext) -> Option<KnownMembers> {
     };
     match KnownMembers::parse(&text) {
         Ok(remembered) => {
-            let KnownMembers { cluster, members } = &remembered;
+            let KnownMembers { cluster, members, .. } = &remembered;
             info!(%cluster, ?members, path = %path.display(), "cluster membership restored from the state file");
             Some(remembered)
         }
@@ -196,7 +234,11 @@ mod tests {
 
     fn remembered() -> KnownMembers {
         let members = ["10.0.0.6:16379", "[::1]:9"].map(|addr| addr.parse().unwrap());
-        KnownMembers { cluster: ClusterId::new(0xab), members: members.into() }
+        KnownMembers {
+            cluster: ClusterId::new(0xab),
+            members: members.into(),
+            names: BTreeMap::new(),
+        }
     }
 
     #[test]

@@ -19,7 +19,8 @@ use crate::control::messages::{
 };
 use crate::control::metadata;
 use crate::control::recovery::answer::{self, FinalsRequest, FolderRequest};
-use crate::control::recovery::{ballot, ended, retire};
+use crate::control::recovery::positions::{PositionsRequest, PositionsResponse};
+use crate::control::recovery::{ballot, ended, retire, without_map};
 use crate::control::reshape;
 use crate::invalidation::near_cache;
 use crate::invalidation::tracking::relay;
@@ -131,6 +132,15 @@ impl PeerService {
                 .handle(|it, reply| reply.respond(ballot::handle_request(&core.control, &it))),
             RequestKind::SavedPromise => request.handle_later(tasks, |it, reply| async move {
                 reply.respond(ballot::handle_saved_request(&core.control, &it).await);
+            }),
+            RequestKind::NotedPromise => request.handle_later(tasks, |it, reply| async move {
+                reply.respond(ballot::handle_noted_request(&core.control, &it).await);
+            }),
+            RequestKind::Positions => request.answer(|PositionsRequest| {
+                PositionsResponse(core.control.recovery.positions.inherited())
+            }),
+            RequestKind::Operator => request.handle_later(tasks, |it, reply| async move {
+                reply.respond(Box::pin(without_map::handle_request(&core.control, it)).await);
             }),
             RequestKind::Export => {
                 request.handle(|it, reply| export::handle_request(&core, from, it, reply))

@@ -146,6 +146,8 @@ impl Partition {
     #[inline]
     pub(crate) fn check_resources(&self, needs_memory: impl Fn() -> bool) -> Result<(), Rejection> {
         if self.has_too_few_replicas() {
+            // After a recovery, failed disks may be the cause.
+            check_disks(self.group.disk_problem(), || false)?;
             return Err(Rejection::TooFewReplicas);
         }
         check_disks(self.group.disk_problem(), &needs_memory)?;

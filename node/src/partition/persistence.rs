@@ -5,8 +5,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use scatterhoard_replication::RaftReplica;
 use scatterhoard_replication::copy::FileProgress;
-use scatterhoard_ring::{Database, GroupId};
+use scatterhoard_ring::{Database, Feature, GroupId};
 use scatterhoard_store::UnixMillis;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -20,6 +21,9 @@ use crate::storage::status::StorageStatus;
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The saved time ceiling is this far ahead: one interval, and the time after which a stalled disk stops writes.
 pub(crate) const CEILING_AHEAD: Duration = Duration::from_secs(3);
+
+/// The other replicas get this long for a save, and as long again as the local one has needed.
+const MAJORITY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Reason why a requested save has not begun or not succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,7 +122,7 @@ async fn save_all(core: &PartitionContext) -> Result<(), String> {
     };
     loop {
         let groups = with_data();
-        let results = join_all(groups.iter().map(|group| group.save())).await;
+        let results = join_all(groups.iter().map(|group| save(core, group))).await;
         let Some((group, Err(error))) = groups.iter().zip(results).find(|it| it.1.is_err()) else {
             return Ok(());
         };
@@ -128,6 +132,26 @@ async fn save_all(core: &PartitionContext) -> Result<(), String> {
             return Err(error);
         }
     }
+}
+
+/// Writes a new file, and waits until a majority has its writes: a recovery may continue without this folder.
+async fn save(core: &PartitionContext, group: &RaftReplica) -> Result<(), String> {
+    let (start, synced, spec) = (Instant::now(), group.sync_applied(), group.spec());
+    group.save().await?;
+    let needs_majority = core.shared.cluster_map.newest().is_some_and(|map| {
+        map.versions.allows(Feature::RecoveryRecords)
+            && map.generation(spec.group) == Some(spec.generation)
+    });
+    if !needs_majority {
+        return Ok(());
+    }
+    tokio::select! {
+        biased;
+        () = synced => return Ok(()),
+        () = group.wait_stopped() => {}
+        () = tokio::time::sleep(MAJORITY_TIMEOUT + start.elapsed()) => {}
+    }
+    Err(format!("no majority of the replicas of {} has saved it; see `hoard status`", spec.group))
 }
 
 /// Returns true if this node may be about to serve data of such a database from files, and nobody serves it yet.

@@ -415,7 +415,7 @@ pub(crate) async fn open_partition(
     Some(partition)
 }
 
-pub(super) fn spec_of(
+pub(crate) fn spec_of(
     core: &PartitionContext,
     map: &ClusterMap,
     group: GroupId,

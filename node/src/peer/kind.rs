@@ -87,6 +87,12 @@ request_kinds! {
     FolderWithFinals = 0x39,
     /// Requests that a replica retires.
     Retire = 0x3a,
+    /// Requests the last positions of the previous process at the target's address.
+    Positions = 0x3d,
+    /// As `SavedPromise`, while persistence is off and nodes are absent.
+    NotedPromise = 0x3e,
+    /// Passes on `hoard recover` from a node without a cluster map.
+    Operator = 0x3f,
     /// Requests the Sentinel port of a node.
     Sentinel = 0x45,
     /// A step of `MOVE`.

@@ -148,6 +148,9 @@
   {{- $command := printf "%s replicas %s --min %s%s" $hoard .newEnv.HOARD_REPLICAS .newEnv.HOARD_MIN_REPLICAS (ternary " --yes" "" $isFewer) }}
   {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores cluster.replicas and cluster.minReplicas. First run%s:\n\n  %s" (ternary " this command, which deletes replicas" "" $isFewer) $command)) }}
 {{- end }}
+{{- if not (deepEqual .oldEnv.HOARD_LOST_MAJORITY .newEnv.HOARD_LOST_MAJORITY) }}
+  {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores cluster.lostMajority. First send with a Redis client:\n\n  CONFIG SET lost-majority %v" (.newEnv.HOARD_LOST_MAJORITY | default "wait"))) }}
+{{- end }}
 {{- if not (deepEqual .oldEnv.HOARD_PARTITIONS .newEnv.HOARD_PARTITIONS) }}
   {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores HOARD_PARTITIONS. First run:\n\n  %s partitions %v" $hoard (.newEnv.HOARD_PARTITIONS | default "auto"))) }}
 {{- end }}

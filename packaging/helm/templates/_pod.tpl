@@ -29,6 +29,9 @@
 - {name: HOARD_LEAVE_TIMEOUT, value: "{{ sub .Values.terminationGracePeriodSeconds 10 }}s"}
 - {name: HOARD_REPLICAS, value: {{ .Values.cluster.replicas | quote }}}
 - {name: HOARD_MIN_REPLICAS, value: {{ .Values.cluster.minReplicas | quote }}}
+{{- if eq (.Values.cluster.lostMajority | default "wait") "continue" }}
+- {name: HOARD_LOST_MAJORITY, value: continue}
+{{- end }}
 - {name: HOARD_MAXMEMORY, value: "{{ include "hoard.maxmemory" . }}mb"}
 - {name: HOARD_MAXMEMORY_POLICY, value: {{ .Values.maxmemoryPolicy | quote }}}
 {{- if or .Values.users.acl .Values.users.existingSecret }}

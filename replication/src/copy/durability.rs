@@ -133,6 +133,8 @@ pub(crate) struct Durability {
     pub(super) has_saved_origin: AtomicBool,
     /// The voters that a recovered group needs before its first write; 0 once it has had them.
     pub(super) voters_count_min: AtomicUsize,
+    /// See [`ClusterMap::holds_writes`](scatterhoard_ring::ClusterMap::holds_writes).
+    pub(super) holds_writes: AtomicBool,
     /// Wakes the task that appends entries.
     pub(super) appended: Arc<Notify>,
     /// Wakes the task that writes new files.
@@ -185,6 +187,7 @@ impl Durability {
             has_unsaved_bootstrap: false.into(),
             has_saved_origin: false.into(),
             voters_count_min: 0.into(),
+            holds_writes: false.into(),
             appended: Arc::default(),
             requested: Notify::new(),
             stalled: Notify::new(),
@@ -245,6 +248,7 @@ impl Durability {
     #[inline]
     pub(crate) fn lacks_voters(&self) -> bool {
         self.voters_count_min.load(Ordering::Relaxed) > 0
+            || self.holds_writes.load(Ordering::Relaxed)
     }
 
     /// Records the number of voters in the newest membership. Each later entry needs a majority of them.
@@ -323,6 +327,13 @@ impl Durability {
             _ = reports.wait_for(|it| it.has_failed) => {}
             () = self.stalled.notified() => {}
         }
+    }
+
+    /// Returns true if the file lacks this entry, and no new snapshot is about to bring it.
+    pub(crate) fn needs_entries_for(&self, entry: Option<LogId>) -> bool {
+        let is_missing = entry.map(position) > self.report().synced;
+        let state = self.state.lock();
+        is_missing && !state.is_writing_snapshot && state.saves.is_empty()
     }
 
     /// Makes the syncs of the near future cheap: the file gets all entries, in the mode `snapshot`, too.
@@ -475,13 +486,23 @@ impl RaftReplica {
     }
 
     /// On a leader: whether its own file has the log up to an applied entry, and the number of followers whose files do.
+    /// Nothing counts before a majority has it, since a recovery may continue without the others.
     #[must_use]
     pub fn synced_counts(&self, index: u64) -> (bool, usize) {
         let term = self.leader_term().filter(|_| self.durability.persistence().mode.has_log());
         let Some(term) = term else { return (false, 0) };
         let entry = LogPosition { term, leader: self.spec().replica, index };
         let own = self.durability.report();
+        let config = Arc::clone(&self.raft().metrics().borrow_watched().membership_config);
         let followers = &self.durability.state.lock().followers;
+        let has_entry = |id: &&ReplicaId| match **id == self.spec().replica {
+            true => own.contains(entry),
+            false => followers.get(id).is_some_and(|(it, _)| it.contains(entry)),
+        };
+        let mut halves = config.membership().get_joint_config().iter();
+        if halves.any(|half| 2 * half.iter().filter(has_entry).count() <= half.len()) {
+            return (false, 0);
+        }
         (
             own.is_appending && own.contains(entry),
             followers.values().filter(|(it, _)| it.contains(entry)).count(),

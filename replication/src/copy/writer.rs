@@ -94,6 +94,8 @@ pub(crate) fn start(
     if !folder.is_start_recorded() && group.durability.is_on() {
         group.check_disks(Instant::now());
     }
+    let holds_writes = map.as_ref().is_some_and(|map| map.holds_writes(group.spec().group));
+    group.durability.holds_writes.store(holds_writes, Ordering::Relaxed);
     let recovered = map.filter(|map| map.recovering_replica(group.spec().group).is_some());
     let voters_count_min = recovered.map_or(0, |map| map.voters_after_recovery_count());
     group.durability.voters_count_min.store(voters_count_min, Ordering::Relaxed);
@@ -113,6 +115,7 @@ pub(crate) fn start(
             else {
                 group.set_persistence(Default::default());
                 first = None;
+                durability.holds_writes.store(false, Ordering::Relaxed);
                 match durability.closed.run_until_cancelled(changes.changed()).await {
                     Some(_) => continue,
                     None => return,
@@ -165,6 +168,7 @@ impl Writer<'_> {
             self.group.set_persistence(map.persistence);
             let durability = &self.group.durability;
             durability.state.lock().excerpts.are_allowed = map.versions.allows(Feature::Excerpts);
+            durability.holds_writes.store(map.holds_writes(self.header.group), Ordering::Relaxed);
             // Members may have left, or the mode may be weaker.
             durability
                 .voters_count_min

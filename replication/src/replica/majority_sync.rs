@@ -27,7 +27,18 @@ impl RaftReplica {
             if !self.takes_excerpts() {
                 self.durability.keep_appending();
             }
-            let end = self.log.last_log_id();
+            self.sync_majority_up_to(self.log.last_log_id()).await;
+        })
+    }
+
+    /// The future waits until a majority has synced the entries that are applied now. The caller must limit the time.
+    #[must_use]
+    pub fn sync_applied(&self) -> BoxFuture<'_, ()> {
+        self.sync_majority_up_to(self.durability.applier.applied())
+    }
+
+    fn sync_majority_up_to(&self, end: Option<LogId>) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
             let mut metrics = self.raft.metrics();
             loop {
                 let config = Arc::clone(&metrics.borrow_watched().membership_config);

@@ -110,7 +110,15 @@ impl<'a> ClusterLoad<'a> {
         // Clients wait for all replicas of a new database.
         let is_new =
             || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
+        let is_divided = |&(one, other): &(NodeId, NodeId)| {
+            one == node
+                && self
+                    .cluster_map
+                    .placement(group)
+                    .is_some_and(|it| it.replica_on(other).is_some())
+        };
         self.candidates.contains(&node)
+            && (group == GroupId::Controller || !self.observed.divided.iter().any(is_divided))
             && !self.observed.failed_disks.contains(&node)
             && !(self.observed.disconnected.contains(&node) && is_new())
             && self.has_memory(node, bytes)

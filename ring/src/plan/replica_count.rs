@@ -19,6 +19,23 @@ pub(super) fn restore_replicas(load: &ClusterLoad<'_>) -> Option<MapChange> {
     })
 }
 
+/// Moves the replicas of overdue members in the groups that work without them. Only the controller shrinks for that, from five
+/// voters to three.
+pub(super) fn replace_overdue(load: &ClusterLoad<'_>) -> Option<MapChange> {
+    let overdue = &load.observed.overdue;
+    load.groups().find_map(|(group, placement)| {
+        placement.nodes().find(|node| overdue.contains(node)).and(load.report(group))?;
+        let mut rest = placement.clone();
+        rest.replicas.retain(|it| !overdue.contains(&it.node));
+        let nodes = restored_nodes(load, group, &rest);
+        let helps = match group {
+            GroupId::Controller => nodes.len() >= 3,
+            GroupId::Partition(_) => nodes.len() > rest.replicas.len(),
+        };
+        (helps && !rest.replicas.is_empty()).then(|| load.set_placement(group, nodes))
+    })
+}
+
 /// Removes surplus replicas, first those without a working disk or without the data. Not while one of them is on an
 /// unresponsive node: the others may then be needed. Nor from a partition without a leader: it may need a recovery, or
 /// be starting after one.
@@ -116,7 +133,10 @@ fn replicas_wanted(load: &ClusterLoad<'_>, group: GroupId, kept: &[NodeId]) -> u
         GroupId::Controller => {
             let unresponsive_count =
                 kept.iter().filter(|node| !load.eligible.contains(node)).count();
-            controller_voters_count(load.eligible.len() + unresponsive_count)
+            match load.eligible.len() + unresponsive_count {
+                2 if load.cluster_map.recovery.tie_breaker.is_some() => 2,
+                count => controller_voters_count(count),
+            }
         }
     }
 }

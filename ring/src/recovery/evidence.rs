@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::CopyInfo;
+use super::{CopyInfo, LastPositions};
 use crate::{ClusterMap, Epoch, Generation, GroupId, NodeId, Replica, ReplicaId};
 
 /// Information of one replica about its group.
@@ -85,6 +85,10 @@ pub struct Evidence {
     /// Ended processes that were out of contact for long enough to continue the cluster with other nodes, if no folder
     /// and no answer could show that.
     pub unwitnessed: BTreeSet<NodeId>,
+    /// The nodes that answered with the last positions of their predecessors. They take part in a ballot.
+    pub last_positions: BTreeMap<NodeId, LastPositions>,
+    /// True if the folder of the [tie-breaker](crate::RecoveryRecords::tie_breaker) takes part in a ballot.
+    pub has_tie_breaker: bool,
     /// The node that may have recovered the controller with the promise of this one.
     pub promised_to: Option<NodeId>,
     /// True if an operator accepts the loss of everything after the damage in a file.
@@ -98,6 +102,20 @@ impl Evidence {
     #[must_use]
     pub fn has_folder_of(&self, node: NodeId) -> bool {
         self.folders.values().any(|folder| folder.processes.contains(&node))
+    }
+
+    /// Returns true if each member has left a folder whose files are final. That proves nothing about their successors: the
+    /// folders may be copies, and the originals in use.
+    #[must_use]
+    pub fn has_all_stopped_folders(&self, map: &ClusterMap) -> bool {
+        map.members.keys().all(|&member| {
+            let placed = BTreeSet::from_iter(map.replicas_on(member).map(|(.., id)| id));
+            self.folders.values().filter(|it| it.processes.contains(&member)).any(|folder| {
+                let files =
+                    || folder.copies.iter().filter(|it| placed.contains(&it.replica.replica));
+                files().all(|it| it.is_final) && (placed.is_empty() || files().next().is_some())
+            })
+        })
     }
 
     pub(super) fn has_failed_disk(&self, node: NodeId) -> bool {

@@ -243,10 +243,30 @@ async fn run_node(
     disk: Option<SimDisk>,
     lines: Channels,
 ) -> ProcessState {
+    let Environment { net, wall, mut seed, state_dir } = environment;
+    let mut next = Some(config);
+    let mut ended = ProcessState::None;
+    while let Some(config) = next.take() {
+        let (net, wall, state_dir) = (Arc::clone(&net), Arc::clone(&wall), state_dir.clone());
+        let environment = Environment { net, wall, seed, state_dir };
+        ended = run_member(config, environment, disk.clone(), &lines, &mut next).await;
+        seed = seed.rotate_left(17) ^ 0x5bd1_e995_5bd1_e995;
+    }
+    ended
+}
+
+/// Sets `next` if a new node must join in place of this one.
+async fn run_member(
+    config: Config,
+    environment: Environment,
+    disk: Option<SimDisk>,
+    lines: &Channels,
+    next: &mut Option<Config>,
+) -> ProcessState {
     let timeout: Duration = config.leave_timeout;
     let allocator = config.active_defrag.then(|| RandomAllocator::new(environment.seed));
     let disk = disk.map(|disk| Arc::new(disk) as Arc<dyn Disk>);
-    let node = match Node::listen_with_disk(config, environment, Vec::new(), disk).await {
+    let node = match Node::listen_with_disk(config.clone(), environment, Vec::new(), disk).await {
         Ok(node) => node,
         Err(error) => return ProcessState::Refused(error.to_string()),
     };
@@ -275,6 +295,10 @@ async fn run_node(
             ProcessState::Left
         }
     };
+    *next = node.config_to_rejoin(config).filter(|_| ended == ProcessState::Removed);
+    if next.is_some() {
+        *lines.process_state.lock() = ProcessState::Joining;
+    }
     node.shutdown().await;
     ended
 }

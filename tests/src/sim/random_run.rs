@@ -483,8 +483,9 @@ impl RandomRun {
     fn await_recovery(&mut self) {
         self.shared.phase.set(Phase::Running);
         self.outage_clients.set_paused(false);
-        let may_need_operator =
-            self.cluster.nodes_count() == 2 && self.plan.persistence().is_none();
+        let may_need_operator = self.cluster.nodes_count() == 2
+            && self.plan.persistence().is_none()
+            && self.plan.config.cluster_version_max.number() < 4;
         self.cluster.wait_through_pauses("the cluster has recovered", |cluster| {
             if may_need_operator {
                 few_copies::confirm_unwitnessed_end(cluster);

@@ -9,9 +9,21 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use scatterhoard_node::StateDir;
 
-/// File contents by name.
+/// A fault of a state directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateFault {
+    /// Files can only be deleted.
+    Full,
+    /// Nothing can be changed.
+    ReadOnly,
+}
+
+/// File contents by name, and the fault.
 #[derive(Debug, Default)]
-pub(super) struct SimStateDir(Mutex<BTreeMap<String, String>>);
+pub(super) struct SimStateDir(
+    Mutex<BTreeMap<String, String>>,
+    pub(super) Mutex<Option<StateFault>>,
+);
 
 impl SimStateDir {
     /// Deletes all files, as when a container is replaced.
@@ -27,7 +39,18 @@ impl StateDir for SimStateDir {
     }
 
     fn write<'a>(&'a self, name: &'a str, content: String) -> BoxFuture<'a, io::Result<()>> {
+        if self.1.lock().is_some() {
+            return std::future::ready(Err(io::ErrorKind::StorageFull.into())).boxed();
+        }
         self.0.lock().insert(name.to_owned(), content);
+        std::future::ready(Ok(())).boxed()
+    }
+
+    fn remove<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<()>> {
+        if *self.1.lock() == Some(StateFault::ReadOnly) {
+            return std::future::ready(Err(io::ErrorKind::ReadOnlyFilesystem.into())).boxed();
+        }
+        self.0.lock().remove(name);
         std::future::ready(Ok(())).boxed()
     }
 

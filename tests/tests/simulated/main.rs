@@ -33,6 +33,7 @@ mod random;
 mod recovery;
 mod replicas;
 mod reshapes;
+mod restarts;
 mod rewritten;
 mod roles;
 mod scans;

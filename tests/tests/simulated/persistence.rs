@@ -1,6 +1,7 @@
 //! Persistence on simulated disks. `SEED=7` gives every scenario another course. Most scenarios run with one of their
 //! modes or sizes, which depends on the seed; `VARIANTS=all` runs them all.
 
+mod absent_nodes;
 mod contents;
 mod every_operation;
 mod faults;

@@ -72,6 +72,7 @@ pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<
         reasons.push(format!("the disk of {} fails or hangs", member.name));
     }
     reasons.extend(removed_members(core, &map, ignored));
+    reasons.extend(readiness::held_writes(core, &map));
     for addr in core.control.founders.missing(&map) {
         reasons.push(format!("{addr} has agreed to create the cluster, and has not joined yet"));
     }

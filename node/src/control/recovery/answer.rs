@@ -8,13 +8,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use scatterhoard_cluster::{RpcError, Target};
-use scatterhoard_ring::{ClusterId, ClusterMap, Epoch, Feature, FolderInfo, NodeId};
+use scatterhoard_ring::{ClusterId, ClusterMap, Epoch, Feature, FolderInfo, LastPositions, NodeId};
 use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::ballot::Ballot;
 use super::listed;
+use super::positions::PositionsRequest;
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::join_requests;
@@ -68,6 +69,9 @@ pub(crate) struct Answer {
     pub(super) accepts_damage: bool,
     /// Nodes that have contacted it, and may be in no map.
     pub(super) contacts: BTreeSet<SocketAddr>,
+    /// From a request of its own.
+    #[serde(skip)]
+    pub(super) inherited: Option<LastPositions>,
 }
 
 impl Versioned for Answer {}
@@ -118,6 +122,7 @@ impl Answer {
             moved: BTreeSet::new(),
             accepts_damage: false,
             contacts: BTreeSet::new(),
+            inherited: None,
         }
     }
 
@@ -139,6 +144,19 @@ impl Answer {
         at_address.map(|(node, _)| node).chain(namesakes).collect()
     }
 
+    /// Returns true if it has the folder of the tie-breaker. Its address or exclusive name shows that no clone has it, too.
+    pub(super) fn breaks_tie(&self, map: &ClusterMap, addr: SocketAddr) -> bool {
+        map.recovery.tie_breaker.as_ref().is_some_and(|(node, removed)| {
+            self.cluster == Some(map.cluster)
+                && self.folder.as_ref().is_some_and(|it| {
+                    it.processes.contains(node)
+                        && map.members.keys().all(|member| !it.processes.contains(member))
+                })
+                && (removed.peer == addr
+                    || self.info.exclusive_name.as_ref() == Some(&removed.name))
+        })
+    }
+
     pub(super) fn is_foreign(&self, map: &ClusterMap) -> bool {
         self.cluster.is_some_and(|cluster| cluster != map.cluster)
     }
@@ -156,7 +174,8 @@ pub(crate) async fn query(
             true => replica_info(core),
             false => call(core, addr, ReplicaInfoRequest).await?,
         };
-        return Ok(Answer::without_folder(info, map));
+        let inherited = inherited_positions(core, map, Target { node: info.node, addr }).await;
+        return Ok(Answer { inherited, ..Answer::without_folder(info, map) });
     } else if is_own {
         return Ok(own_answer(core));
     }
@@ -169,6 +188,21 @@ pub(crate) async fn query(
         }
     }
     call(core, addr, FolderRequest(sender)).await
+}
+
+async fn inherited_positions(
+    core: &ControlContext,
+    map: &ClusterMap,
+    of: Target,
+) -> Option<LastPositions> {
+    let positions = if !map.versions.allows(Feature::RecoveryRecords) {
+        None
+    } else if of.node == core.shared.node {
+        core.recovery.positions.inherited()
+    } else {
+        PositionsRequest.call(&core.shared.peers, of, Instant::now() + TIMEOUT).await.ok()?.0
+    };
+    positions.filter(|it| it.cluster == map.cluster)
 }
 
 async fn call<R: Request>(core: &ControlContext, addr: SocketAddr, request: R) -> CallResult<R> {
@@ -225,6 +259,7 @@ fn own_answer(core: &ControlContext) -> Answer {
         moved: core.recovery.moved.lock().clone(),
         accepts_damage: storage.is_some_and(|it| it.accepts_damage()),
         contacts: core.recovery.searching(),
+        inherited: None,
     }
 }
 

@@ -9,6 +9,9 @@
 //! saves each candidate before it gives its promise. It supports another one for the same generation only if the
 //! folders of the earlier ones take part in that ballot. A candidate saves its new map before anybody sees it, so that
 //! folder refuses if the generation exists.
+//!
+//! Without folders, the same rule holds in memory while nodes are absent. The [positions](super::positions) record the promise, so
+//! that a later process, which has forgotten it, does not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -48,6 +51,8 @@ pub(crate) enum PromiseError {
         "{0} may have started the cluster; start it, or give it up with `hoard recover --ended`"
     )]
     AbsentCandidate(String),
+    #[error("this node cannot note its promise in its --state-dir")]
+    NotNoted,
     #[error(transparent)]
     Disk(#[from] FileError),
     #[error("waits for the consent of {node}: {error}")]
@@ -64,7 +69,10 @@ pub(crate) struct Ballot {
 
 /// The promise of this node.
 #[derive(Default)]
-pub(crate) struct PromiseState(Mutex<Promise>);
+pub(crate) struct PromiseState(Mutex<Promise>, Mutex<Candidates>);
+
+/// The nodes that this process has supported for the latest generation.
+type Candidates = BTreeSet<(Generation, NodeId)>;
 
 #[derive(Default)]
 struct Promise {
@@ -97,6 +105,21 @@ impl PromiseState {
         }
         *promise = Promise { highest: ballot, is_creating: false };
         true
+    }
+
+    /// Records a candidate, unless an earlier one is absent. That one is the error.
+    fn support(
+        &self,
+        ballot: Ballot,
+        is_present: impl Fn(NodeId) -> bool,
+    ) -> Result<(), PromiseError> {
+        let mut candidates = self.1.lock();
+        candidates.retain(|it| it.0 >= ballot.generation);
+        if let Some((_, node)) = candidates.iter().find(|it| !is_present(it.1)) {
+            return Err(PromiseError::AbsentCandidate(node.to_string()));
+        }
+        candidates.insert((ballot.generation, ballot.node));
+        Ok(())
     }
 
     pub(super) fn highest(&self) -> Ballot {
@@ -146,6 +169,18 @@ pub(crate) struct SavedPromiseRequest {
 impl Versioned for SavedPromiseRequest {}
 
 requests! { SavedPromise on Control: SavedPromiseRequest as Bincode => () as Empty; }
+
+/// Requests a promise while persistence is off, and nodes are absent.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct NotedPromiseRequest {
+    promise: PromiseRequest,
+    /// The nodes whose promise the candidate needs.
+    present: BTreeSet<NodeId>,
+}
+
+impl Versioned for NotedPromiseRequest {}
+
+requests! { NotedPromise on Control: NotedPromiseRequest as Bincode => () as Empty; }
 
 impl SavedPromiseRequest {
     fn new(collection: &Collection, ballot: Ballot, nodes: impl Iterator<Item = NodeId>) -> Self {
@@ -197,6 +232,14 @@ pub(super) async fn win(
     if map.persistence.is_on() {
         save_promise(core, &request).await?;
         request_promises(core, collection, &nodes, request, SAVED_TIMEOUT).await?;
+    } else if collection.controller_has_absent() {
+        let successors = collection.answers.by_address.iter().filter(|it| it.1.inherited.is_some());
+        nodes.extend(successors.map(|(&addr, it)| (it.info.node, addr)));
+        nodes.remove(&core.shared.node);
+        let present = nodes.keys().copied().chain([core.shared.node]).collect();
+        let request = NotedPromiseRequest { promise: request.promise, present };
+        note_promise(core, &request).await?;
+        request_promises(core, collection, &nodes, request, SAVED_TIMEOUT).await?;
     } else {
         request_promises(core, collection, &nodes, request.promise, TIMEOUT).await?;
     }
@@ -238,7 +281,26 @@ pub(crate) fn handle_request(
     if is_leader || !core.recovery.promise.promise(ballot) {
         return Err(PromiseError::Superseded);
     }
-    Ok(())
+    core.recovery.promise.support(ballot, |_| true)
+}
+
+/// As [`handle_request`], after the promise is noted.
+pub(crate) async fn handle_noted_request(
+    core: &ControlContext,
+    request: &NotedPromiseRequest,
+) -> Result<(), PromiseError> {
+    note_promise(core, request).await?;
+    handle_request(core, &request.promise)
+}
+
+async fn note_promise(
+    core: &ControlContext,
+    request: &NotedPromiseRequest,
+) -> Result<(), PromiseError> {
+    let ballot = request.promise.ballot;
+    let is_noted = core.recovery.positions.note_promise(ballot.generation).await;
+    is_noted.then_some(()).ok_or(PromiseError::NotNoted)?;
+    core.recovery.promise.support(ballot, |node| request.present.contains(&node))
 }
 
 /// As [`handle_request`], after the promise is saved.

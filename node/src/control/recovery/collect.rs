@@ -10,7 +10,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use scatterhoard_cluster::RpcError;
 use scatterhoard_ring::{
-    ClusterId, ClusterMap, Decision, Epoch, Evidence, GroupId, NodeId, PersistenceMode, decide,
+    ClusterId, ClusterMap, Decision, Epoch, Evidence, GroupId, NodeId, PersistenceMode,
+    controller_has_absent, decide,
 };
 use tokio::time::Instant;
 
@@ -157,12 +158,14 @@ impl Answers {
             ended::merge_decisions(core, map, answer);
             evidence.accepts_damage |= answer.accepts_damage;
             evidence.folders.extend(answer.folder.clone().map(|folder| (node, folder)));
+            evidence.last_positions.extend(answer.inherited.clone().map(|last| (node, last)));
+            evidence.has_tie_breaker |= answer.breaks_tie(map, addr);
             if map.lists(node) {
                 evidence.replicas.insert(node, answer.info.replicas.clone());
             }
         }
         evidence.given_up = core.recovery.reported_ended();
-        evidence.ended.extend(core.recovery.ended());
+        evidence.ended.extend(core.recovery.ended(map));
         // Folders have the later maps. So has some node, if others have continued without this one and all have answered.
         let has_answered = |addr| self.by_address.contains_key(addr);
         if !map.persistence.is_on()
@@ -219,6 +222,18 @@ impl Collection {
         let own =
             own.filter(|(_, it)| it.folder.is_some() || !self.cluster_map.persistence.is_on());
         own.map(|(addr, it)| (it.info.node, addr)).collect()
+    }
+
+    pub(super) fn controller_has_absent(&self) -> bool {
+        controller_has_absent(&self.cluster_map, &self.evidence)
+    }
+
+    /// Returns true if the best copy of the controller provably has all its entries.
+    pub(super) fn has_all_entries(&self) -> bool {
+        self.controller_has_absent()
+            || self.cluster_map.persistence.promised != PersistenceMode::Off
+                && !self.evidence.given_up.iter().any(|&it| self.cluster_map.lists(it))
+                && !self.evidence.accepts_damage
     }
 
     /// Returns true if a recovery keeps the promise of a mode: no folder was given up, and no damage accepted.

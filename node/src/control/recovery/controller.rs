@@ -8,7 +8,9 @@ use std::time::Duration;
 use scatterhoard_cluster::Target;
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_replication::copy::{FileError, FileReader, FormatError};
-use scatterhoard_ring::{ChangeError, ClusterMap, Decision, Generation, GroupId};
+use scatterhoard_ring::{
+    ChangeError, ClusterMap, Decision, Feature, Generation, GroupId, PersistenceMode,
+};
 use tracing::{error, warn};
 
 use super::ballot::{self, Ballot, PromiseError};
@@ -38,6 +40,10 @@ pub(crate) enum Obstacle {
     Map(#[from] ChangeError),
     #[error("was recovered by another node")]
     Overtaken,
+    #[error(
+        "waits for its absent nodes, which may have finished a split or merge; start them, or see `hoard recover --ended`"
+    )]
+    Reshape,
     #[error("is not recovered by this node, which stops")]
     Stopped,
 }
@@ -60,6 +66,7 @@ pub(crate) async fn advance(
             return Ok(None);
         }
         Decision::Recover(survivor) => survivor,
+        Decision::RecoverWithLoss(_) => unreachable!("the controller gives up no entry"),
     };
     let (map, nodes) = (&collection.cluster_map, collection.participants());
     let lowest = nodes.keys().copied().find(|node| !map.removed_members.contains_key(node));
@@ -70,6 +77,36 @@ pub(crate) async fn advance(
         RecoverControllerRequest.send(&core.shared.peers, Target { node, addr });
         return Ok(None);
     }
+    let drops_entries = core
+        .partitions
+        .replicas
+        .controller()
+        .is_some_and(|it| it.finishes_reshape_after(map.epoch));
+    // In the mode `always`, children that have acknowledged a write have left their map in one of these folders.
+    if drops_entries
+        && collection.controller_has_absent()
+        && map.versions.allows(Feature::RecoveryRecords)
+        && map.persistence.promised != PersistenceMode::Always
+    {
+        return Err(Obstacle::Reshape);
+    }
+    let make_map = |last: &ClusterMap| {
+        // The other voter may count on a later tie-breaker.
+        if collection.evidence.has_tie_breaker
+            && collection.controller_has_absent()
+            && last.recovery.tie_breaker != map.recovery.tie_breaker
+        {
+            return Err(ChangeError::Outdated);
+        }
+        let mut first = make_map(last)?;
+        if drops_entries
+            || !collection.has_all_entries()
+            || last.persistence.is_on() != map.persistence.is_on()
+        {
+            first.forget_voters();
+        }
+        Ok(first)
+    };
     let Some(ballot) = ballot::win(core, collection).await? else { return Ok(None) };
     let made = first_map(core, ballot, make_map).await;
     let map = Arc::new(made.inspect_err(|_| core.recovery.promise.abandon(ballot))?);
@@ -86,7 +123,7 @@ pub(super) async fn advance_as_member(
     let recover = |map: &ClusterMap| Ok(map.recover_controller(core.shared.node, 0)?);
     let Some(map) = advance(core, collection, decision, recover).await? else { return Ok(()) };
     let generation = map.epoch.generation;
-    if map.persistence.is_on() {
+    if map.persistence.is_on() || collection.has_all_entries() {
         warn!(%generation, "controller quorum lost, recovering from the best copy, which this node has");
     } else {
         core.shared.stats.count_recovered_group();

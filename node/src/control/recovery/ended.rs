@@ -18,7 +18,7 @@ use super::collect::{CollectError, Collection};
 use super::propose;
 use crate::control::context::ControlContext;
 use crate::control::messages::NodeEndedRequest;
-use crate::peer::request::Request as _;
+use crate::peer::request::{CallError, Request as _};
 
 /// Timeout of the report that a node has ended.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,6 +33,10 @@ pub(crate) enum ConfirmError {
     Unknown(String),
     #[error("{0} is alive")]
     Alive(String),
+    #[error("this node is no member yet, and does not wait for {0}; see `hoard recover`")]
+    NotMissing(String),
+    #[error("{0}")]
+    Relayed(CallError),
     #[error(transparent)]
     Collect(#[from] CollectError),
 }
@@ -42,8 +46,10 @@ pub(crate) enum ConfirmError {
 pub(crate) async fn confirm_ended(
     core: &Arc<ControlContext>,
     name: &str,
-) -> Result<NodeId, ConfirmError> {
-    let map = core.shared.cluster_map.newest().ok_or(CollectError::NoMap)?;
+) -> Result<(), ConfirmError> {
+    let Some(map) = core.shared.cluster_map.newest() else {
+        return super::without_map::confirm_ended(core, name).await;
+    };
     let members = map.members.iter().map(|(&node, it)| (node, &it.name));
     let removed = map.removed_members.iter().map(|(&node, it)| (node, &it.name));
     let found = members.chain(removed).filter(|(node, it)| *it == name || node.to_string() == name);
@@ -75,7 +81,7 @@ pub(crate) async fn confirm_ended(
             broadcast_ended(core, node).await;
         }
     }
-    found.first().copied().ok_or_else(|| ConfirmError::Alive(name.to_owned()))
+    found.first().map(|_| ()).ok_or_else(|| ConfirmError::Alive(name.to_owned()))
 }
 
 /// Reports to all members that a node has ended: its process will never vote again.

@@ -7,6 +7,8 @@ use scatterhoard_ring::{NodeId, Reason};
 use super::collect::Collection;
 use super::{listed, node_name};
 
+const CONTINUE: &str = "`CONFIG SET lost-majority continue` (--lost-majority)";
+
 impl Collection {
     /// The rest of a sentence about a group.
     pub(crate) fn explain(&self, reason: &Reason) -> String {
@@ -27,6 +29,19 @@ impl Collection {
             Reason::Expected(nodes) => format!(
                 "waits for {}. After --replace-after, it continues with the other copies, which have all writes",
                 all(nodes)
+            ),
+            Reason::ExpectedWithWrites(nodes) => format!(
+                "waits for {}. After --replace-after, it continues with the other copies, which may lack the last writes",
+                all(nodes)
+            ),
+            Reason::LostMajority(nodes) => format!(
+                "{}. To continue without the writes that only absent nodes have, now and in future: {CONTINUE}",
+                self.explain(&Reason::Absent(nodes.clone()))
+            ),
+            Reason::Outdated(node) => format!(
+                "waits for an operator: only an outdated copy is left, at {}, and deleted keys would return. To start \
+                 empty, restart that node. To use such copies: {CONTINUE}",
+                self.describe(*node)
             ),
             Reason::NotMember(node) => {
                 format!("waits for {}, which has the best copy, to join", self.describe(*node))

@@ -13,6 +13,7 @@ use scatterhoard_ring::{Database, PersistenceMode};
 use super::{ConnectionState, persistence};
 use crate::clock::WallClock as _;
 use crate::config::{self, Setter};
+use crate::control::recovery::lost_majority;
 use crate::origin::Origin;
 use crate::runtime_config::save_rules::SaveRules;
 use crate::runtime_config::{
@@ -30,7 +31,7 @@ struct Delegated {
     parse: fn(&ServerContext, &[u8]) -> Result<Change, SettingError>,
 }
 
-static DELEGATED: [Delegated; 8] = [
+static DELEGATED: [Delegated; 9] = [
     Delegated {
         name: "client-output-buffer-limit",
         get: |core| core.partitions.pubsub.output_limit().to_string(),
@@ -49,6 +50,15 @@ static DELEGATED: [Delegated; 8] = [
         parse: |core, text| {
             let name = core.shared.log_level.parse(text)?;
             Ok(Box::new(move |state| state.core.shared.log_level.set(name)))
+        },
+    },
+    Delegated {
+        name: lost_majority::NAME,
+        get: |core| lost_majority::current(&core.control).name().to_owned(),
+        // The controller stores it, before the local changes.
+        parse: |_, text| {
+            lost_majority::parse(text).ok_or(SettingError::LostMajority)?;
+            Ok(Box::new(|_| {}))
         },
     },
     Delegated {
@@ -136,6 +146,11 @@ impl ConnectionState {
             }
             ConfigCommand::Set { settings } => match self.parse_settings(&settings) {
                 Ok(parsed) => {
+                    if let Err(error) =
+                        Box::pin(lost_majority::set(&self.core.control, &settings)).await
+                    {
+                        return self.put_error_text(reply, &format!("CONFIG SET failed (possibly related to argument 'lost-majority') - {error}"));
+                    }
                     if let Some((_, password)) =
                         settings.iter().find(|it| it.0.eq_ignore_ascii_case(b"requirepass"))
                         && self.core.shared.users.has_shared_default_passwords()

@@ -1,18 +1,22 @@
 //! A search through all orders of a few faults and of the steps of a cluster: four machines, one partition, one write.
 //!
-//! [`decide`], [`plan`] and the changes of the map are the real ones. The controller never fails, and a commit of Raft is one
+//! [`decide`], [`plan`] and the changes of the map are the real ones. The [`controller`] has its own search, and a commit of Raft is one
 //! step of any quorum. One machine is slow: it joins and gets maps late, loads for long, misses entries, and its answers may be old
 //! or lost.
 //!
 //! A change of the number of replicas counts as a fault. Each single fault and some pairs are searched.
 //! `MODEL_FAULTS=2` searches all sets of that many faults.
 
+mod controller;
 mod world;
 
 use std::collections::{HashMap, VecDeque};
 
-use self::world::{Fault, Rules, Step, Violation, World};
+use self::world::{Fault, Mistake, Rules, Step, Violation, World};
+use crate::LostMajority;
 use crate::PersistenceMode::{self, Always, EverySecond, Off};
+
+const CONTINUING: Rules = Rules { lost_majority: LostMajority::Continue, ..Rules::CURRENT };
 
 /// Returns the number of states, or the shortest way to a violation.
 fn search(
@@ -78,13 +82,14 @@ fn assert_all_sets_safe(mode: PersistenceMode) {
     let count = std::env::var("MODEL_FAULTS").map_or(1, |it| it.parse().expect("a number"));
     for faults in sets(&Fault::ALL, count) {
         assert_safe(mode, Rules::CURRENT, &faults);
+        assert_safe(mode, CONTINUING, &faults);
     }
 }
 
 /// Checks that the faults are safe, and that the search finds the violation with these wrong rules.
 fn assert_rule_needed(mode: PersistenceMode, wrong: Rules, faults: &[Fault], expected: Violation) {
     assert_eq!(search(mode, wrong, faults).map_err(|(violation, _)| violation), Err(expected));
-    assert_safe(mode, Rules::CURRENT, faults);
+    assert_safe(mode, Rules { lost_majority: wrong.lost_majority, ..Rules::CURRENT }, faults);
 }
 
 #[test]
@@ -107,18 +112,18 @@ fn a_survivor_that_leaves_keeps_its_generation() {
     let wrong = Rules { keeps_initial_replica: false, ..Rules::CURRENT };
     let faults = [Fault::RestartTwo, Fault::Leave];
     assert_rule_needed(EverySecond, wrong, &faults, Violation::ReplacedGenerationCommits);
-    assert_safe(EverySecond, Rules { retires: false, ..Rules::CURRENT }, &faults);
+    assert_safe(EverySecond, Rules { version: 2, ..Rules::CURRENT }, &faults);
 }
 
 #[test]
 fn a_restarted_node_and_a_running_one_serve_without_the_third() {
-    let wrong = Rules { retires: false, ..Rules::CURRENT };
+    let wrong = Rules { version: 2, ..Rules::CURRENT };
     assert_rule_needed(Always, wrong, &[Fault::Kill, Fault::Restart], Violation::NeverServes);
 }
 
 #[test]
 fn a_disk_that_is_lost_after_a_recovery_has_no_only_copy() {
-    let wrong = Rules { awaits_voters: false, ..Rules::CURRENT };
+    let wrong = Rules { awaits_voters: false, ..CONTINUING };
     let faults = [Fault::RestartTwo, Fault::LoseDisk];
     assert_rule_needed(Always, wrong, &faults, Violation::WriteInNoCopy);
 }
@@ -143,4 +148,57 @@ fn a_recovery_is_safe_while_the_number_of_replicas_changes() {
             assert_safe(mode, Rules::CURRENT, &[change, fault]);
         }
     }
+}
+
+#[test]
+fn a_recovered_partition_with_folders_acknowledges_no_write_alone() {
+    let wrong = Rules { version: 3, ..Rules::CURRENT };
+    assert_rule_needed(EverySecond, wrong, &[Fault::RestartTwo], Violation::SoleCopyAcknowledges);
+}
+
+#[test]
+fn two_of_three_folders_continue_after_a_power_cut_with_each_saved_write() {
+    let wrong = Rules { version: 3, ..Rules::CURRENT };
+    assert_rule_needed(EverySecond, wrong, &[Fault::PowerCut], Violation::NeverServes);
+    let wrong = Rules { mistake: Some(Mistake::OneDiskConfirms), ..Rules::CURRENT };
+    assert_rule_needed(EverySecond, wrong, &[Fault::PowerCut], Violation::LeaderLacksWrite);
+}
+
+#[test]
+fn no_setting_replaces_a_generation_that_can_commit() {
+    for mistake in [Mistake::OnlyLastPlacementCounts, Mistake::SilenceCounts] {
+        let wrong = Rules { mistake: Some(mistake), ..CONTINUING };
+        let faults = [Fault::MoreReplicas, Fault::CutOff];
+        assert_rule_needed(Off, wrong, &faults, Violation::ReplacedGenerationCommits);
+    }
+    assert_safe(Off, CONTINUING, &[Fault::Restart, Fault::CutOff]);
+}
+
+#[test]
+fn only_the_setting_gives_up_a_write_of_a_live_majority() {
+    let wrong = Rules { mistake: Some(Mistake::SettingIsIgnored), ..Rules::CURRENT };
+    assert_rule_needed(
+        EverySecond,
+        wrong,
+        &[Fault::Restart, Fault::CutOff],
+        Violation::LeaderLacksWrite,
+    );
+}
+
+#[test]
+fn a_copy_of_an_earlier_generation_is_not_served() {
+    let wrong = Rules { version: 3, ..Rules::CURRENT };
+    let faults = [Fault::TwoReplicas, Fault::CutOff, Fault::Restart];
+    assert_rule_needed(Off, wrong, &faults, Violation::OutdatedCopyServes);
+}
+
+#[test]
+fn a_replica_stands_in_for_a_stopped_one_only_if_it_is_not_behind() {
+    let wrong = Rules { mistake: Some(Mistake::LastPositionIsIgnored), ..Rules::CURRENT };
+    assert_rule_needed(
+        Off,
+        wrong,
+        &[Fault::CleanRestart, Fault::CutOff],
+        Violation::LeaderLacksWrite,
+    );
 }

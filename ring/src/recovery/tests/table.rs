@@ -7,11 +7,13 @@ use crate::recovery::*;
 use crate::{ClusterVersion, Versions};
 
 fn all_facts() -> impl Iterator<Item = Facts> {
-    let quorums = [Quorum::Present, Quorum::Stalled, Quorum::Missing];
-    let finals = [Finals::Enough, Finals::EnoughAfterRetiring, Finals::TooFew];
-    (0..3 * 3 * 8).map(move |it: usize| Facts {
-        quorum: quorums[it / 24],
-        finals: finals[it / 8 % 3],
+    let quorums = [Quorum::Present, Quorum::Stalled, Quorum::Divided, Quorum::Missing];
+    let finals = [Proof::Enough, Proof::EnoughAfterRetiring, Proof::TooFew];
+    (0..4 * 3 * 3 * 16).map(move |it: usize| Facts {
+        quorum: quorums[it / 144],
+        finals: finals[it / 48 % 3],
+        over: finals[it / 16 % 3],
+        permits_loss: it & 8 != 0,
         has_absent: it & 1 != 0,
         is_due: it & 2 != 0,
         has_doubt: it & 4 != 0,
@@ -21,19 +23,25 @@ fn all_facts() -> impl Iterator<Item = Facts> {
 #[test]
 fn each_action_is_taken_exactly_if_its_condition_holds() {
     for facts in all_facts() {
-        let Facts { quorum, has_absent, finals, is_due, has_doubt } = facts;
+        let Facts { quorum, has_absent, finals, over, permits_loss, is_due, has_doubt } = facts;
         let (is_complete, is_incomplete) =
             (quorum == Quorum::Missing && !has_absent, quorum == Quorum::Missing && has_absent);
-        let may_retire = quorum == Quorum::Stalled || is_incomplete && is_due;
-        let retires = may_retire && finals == Finals::EnoughAfterRetiring;
+        let may_retire =
+            matches!(quorum, Quorum::Stalled | Quorum::Divided) || is_incomplete && is_due;
+        let retires = may_retire && finals == Proof::EnoughAfterRetiring;
+        let lacks_writes = is_incomplete && finals == Proof::TooFew;
+        let may_lose = lacks_writes && over != Proof::TooFew && permits_loss && !has_doubt;
         let conditions = [
             (Action::Continue, quorum != Quorum::Missing && !retires),
             (Action::Retire, retires),
             (Action::RecoverFromAll, is_complete && !has_doubt),
             (Action::AskAboutDoubt, is_complete && has_doubt),
-            (Action::AskAboutAbsent, is_incomplete && finals == Finals::TooFew),
-            (Action::Expect, is_incomplete && finals != Finals::TooFew && !is_due),
-            (Action::RecoverFromFinals, is_incomplete && finals == Finals::Enough && is_due),
+            (Action::AskAboutAbsent, lacks_writes && !may_lose),
+            (Action::ExpectWrites, may_lose && !is_due),
+            (Action::RetireAll, may_lose && is_due && over == Proof::EnoughAfterRetiring),
+            (Action::RecoverWithLoss, may_lose && is_due && over == Proof::Enough),
+            (Action::Expect, is_incomplete && finals != Proof::TooFew && !is_due),
+            (Action::RecoverFromFinals, is_incomplete && finals == Proof::Enough && is_due),
         ];
         for (expected, holds) in conditions {
             assert_eq!(action(facts) == expected, holds, "{expected:?} for {facts:?}");

@@ -1,4 +1,4 @@
-//! The cluster map of versions 2 and 3, and its changes. The test builds them from values, so it also detects swapped fields.
+//! The cluster map of versions 2 to 4, and its changes. The test builds them from values, so it also detects swapped fields.
 
 use std::net::SocketAddr;
 
@@ -6,9 +6,9 @@ use scatterhoard_recorded::{Transcript, Variants, of_all_releases};
 use scatterhoard_ring::MapChange::*;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Off, Snapshot};
 use scatterhoard_ring::{
-    Child, ClusterId, ClusterMap, ClusterSettings, ClusterVersion, ColdStart, Endpoints, Epoch,
-    Generation, GroupId, MapChange, Member, MemberState, NodeId, PartitionCount, PartitionId,
-    ReplicaCounts, Sharding, SlotRange,
+    Child, ClusterId, ClusterMap, ClusterSettings, ClusterVersion, ColdStart, ConfirmedVoters,
+    Endpoints, Epoch, Generation, GroupId, LostMajority, MapChange, Member, MemberState, NodeId,
+    PartitionCount, PartitionId, ReplicaCounts, Sharding, SlotRange,
 };
 
 const WITH_FOLDER: &str = "0.1.1+v1-2.disk";
@@ -190,6 +190,37 @@ fn changes_have_the_bytes_and_effects_of_0_1_2() {
     controller.apply("the first master", SetMaster { replaces: None, node });
     let outdated = SetMaster { replaces: Some(NodeId::new(2)), node };
     controller.apply("a master that replaces another one than the current", outdated);
+}
+
+#[test]
+fn changes_have_the_bytes_and_effects_of_0_1_3() {
+    const VERSION: &str = "0.1.3+v1-4.disk";
+    let epoch = Epoch { generation: Generation::new(1), index: 0 };
+    let map = ClusterMap::create(
+        ClusterId::new(7),
+        ClusterSettings::default(),
+        member(1, VERSION),
+        1,
+        epoch,
+    );
+    let map = map.unwrap().with_persistence(EverySecond).unwrap();
+    let mut controller = Controller { transcript: Transcript::open("0.1.3/map.txt"), map };
+    controller.apply("add node 2", add(2, VERSION, None));
+    controller.apply("add node 3", add(3, VERSION, None));
+    let (partition, generation) = (PartitionId::new(0), Generation::new(2));
+    let (group, nodes) = (GroupId::Partition(partition), [1, 2, 3].map(NodeId::new).into());
+    let placed = controller.apply("three replicas", SetPlacement { group, nodes, leader: None });
+    let voters = vec![ConfirmedVoters { partition, epoch: placed, count: 3 }];
+    controller.apply("confirm them", ConfirmVoters { voters });
+    let removed = controller.apply("node 3 is silent", RemoveSilentMember { node: NodeId::new(3) });
+    let survivor = NodeId::new(2);
+    let recover =
+        |epoch| RecoverAndHold { partition, generation, survivor, placement: Some(epoch) };
+    controller.apply("recover from an earlier placement", recover(placed));
+    controller.apply("recover", recover(removed));
+    controller.apply("allow writes", AllowWrites { partition, generation });
+    controller.apply("continue", SetLostMajority { value: LostMajority::Continue });
+    controller.apply("wait", SetLostMajority { value: LostMajority::Wait });
 }
 
 #[test]

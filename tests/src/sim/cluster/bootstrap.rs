@@ -1,13 +1,19 @@
 //! Cluster creation, and the state files of nodes.
 
 use super::{Cluster, MONITOR_HOST, Task};
-use crate::sim::status;
+use crate::sim::{StateFault, status};
 
 impl Cluster {
     /// Deletes a node's state file, as when its container is replaced.
     pub fn delete_state(&mut self, node: usize) {
         self.record_event(format!("n{node} loses its state file"));
         self.host(node).state_dir.clear();
+    }
+
+    /// Sets or ends the fault of a node's state directory.
+    pub fn set_state_fault(&mut self, node: usize, fault: Option<StateFault>) {
+        self.record_event(format!("state directory of n{node}: {fault:?}"));
+        *self.host(node).state_dir.1.lock() = fault;
     }
 
     /// Kills all processes, and so ends the cluster. Resets the invariant checks for the next one.

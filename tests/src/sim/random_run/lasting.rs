@@ -1,8 +1,7 @@
 //! Progress with a lasting fault: one node stays dead, cut off, or with a failed disk, and something else happens to the
-//! others. They must then accept writes, unless the table of failures in `docs/operate/recovery.md` says that they
-//! may wait.
+//! others. The rule: if the nodes of a majority of a group's replicas run and reach each other, it serves.
 //!
-//! [`must_serve`] is a copy of that table, and does not ask the product. TigerBeetle, "Simulation Testing For Liveness", 2023.
+//! [`Situation::exception`] lists the exceptions, and does not ask the product. TigerBeetle, "Simulation Testing For Liveness", 2023.
 
 use std::time::Duration;
 
@@ -39,21 +38,40 @@ enum Next {
     RestartOfAll,
 }
 
-/// Returns true if the healthy nodes must accept writes without an operator.
-fn must_serve(
+#[derive(Clone, Copy)]
+struct Situation {
     lasting: Lasting,
     next: Next,
     outage: Outage,
     mode: Option<PersistenceMode>,
     version: u64,
-) -> bool {
-    let is_absent = matches!(lasting, Lasting::Dead | Lasting::CutOff);
-    match next {
-        Next::Nothing => true,
-        Next::RestartOfAll if lasting == Lasting::NearlyFullDisk => version >= 3,
-        _ if version < 3 => is_absent && mode == Some(Always) && next != Next::RestartOfOne,
-        _ if is_absent => mode == Some(Always) || outage == Outage::Stop,
-        _ => true,
+    copies_count: usize,
+    /// `lost-majority continue`.
+    continues: bool,
+}
+
+impl Situation {
+    /// The reason why the healthy nodes may reject writes until the fault ends.
+    fn exception(self) -> Option<&'static str> {
+        let Self { lasting, next, outage, mode, version, copies_count, continues } = self;
+        let is_absent = matches!(lasting, Lasting::Dead | Lasting::CutOff);
+        let may_lack_writes = is_absent && mode != Some(Always) && outage != Outage::Stop;
+        let is_in_version = match version {
+            ..3 => is_absent && mode == Some(Always) && next != Next::RestartOfOne,
+            3 => !may_lack_writes,
+            4.. => true,
+        };
+        if copies_count < 3 {
+            Some("the healthy replicas are no majority")
+        } else if next == Next::Nothing {
+            None
+        } else if !is_in_version {
+            Some("the cluster version lacks the recovery")
+        } else if may_lack_writes && next == Next::RestartOfOne && !continues {
+            Some("the absent node may be alive, with the only copy of a write")
+        } else {
+            None
+        }
     }
 }
 
@@ -80,6 +98,9 @@ impl RandomRun {
                 &[Nothing, RestartOfOne, RestartOfOne, RestartOfOthers, RestartOfAll],
             ),
             None if self.copies_count() == 1 => (&[CutOff], &[Nothing]),
+            None if self.copies_count() > 2 && self.cluster.versions(1).1 >= 4 => {
+                (&[Dead, CutOff], &[Nothing, RestartOfOne])
+            }
             // A restart would be the loss of a second replica.
             None => (&[Dead, CutOff], &[Nothing]),
         };
@@ -88,9 +109,37 @@ impl RandomRun {
         let outage = *[Outage::Stop, Outage::Kill, Outage::PowerCut]
             .choose(&mut self.rng)
             .expect("there are some");
-        mode.into_iter().for_each(|mode| self.make_history_durable(mode));
+        match mode {
+            Some(mode) => self.make_history_durable(mode),
+            None if next == Nothing => {}
+            None => {
+                self.restore_replicas();
+                self.pause_clients();
+            }
+        }
         let (saved_at, (_, version)) = (self.cluster.elapsed(), self.cluster.versions(1));
 
+        let continues = version >= 4 && self.rng.random_ratio(1, 3);
+        if continues {
+            self.set_lost_majority("continue");
+        }
+        let copies_count = self.copies_count();
+        let situation = Situation { lasting, next, outage, mode, version, copies_count, continues };
+        self.check_progress(situation, saved_at);
+        if continues {
+            self.set_lost_majority("wait");
+        }
+    }
+
+    fn set_lost_majority(&mut self, value: &str) {
+        let command = format!("CONFIG SET lost-majority {value}");
+        self.cluster.wait_until("the setting is changed", |it| it.send_once(1, &command) == "OK");
+    }
+
+    fn check_progress(&mut self, situation: Situation, saved_at: Duration) {
+        use Lasting::{Dead, NearlyFullDisk};
+        use Next::{Nothing, RestartOfAll, RestartOfOne, RestartOfOthers};
+        let Situation { lasting, next, outage, mode, version, .. } = situation;
         let broken = self.random_node();
         self.begin_lasting_fault(broken, lasting);
         let ms_max = if self.rng.random() { 1000 } else { 8000 };
@@ -116,8 +165,7 @@ impl RandomRun {
             self.cluster.restart(node);
         }
 
-        // The table is for three copies.
-        if self.copies_count() >= 3 && must_serve(lasting, next, outage, mode, version) {
+        if situation.exception().is_none() {
             self.write_through(healthy, version);
             self.cluster.count(&format!("served with {lasting:?} and {next:?}"));
         } else {

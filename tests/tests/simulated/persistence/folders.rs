@@ -8,6 +8,11 @@ use scatterhoard_tests::sim::{Cluster, SimDisk};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, sample, seed, send};
 
+/// Three nodes that wait for an absent folder for longer than any test.
+fn patient(mode: super::PersistenceMode) -> Scenario {
+    Scenario::with(builder(3, mode).replace_after(600 * SECOND).build(seed()), mode)
+}
+
 fn saved_generation(cluster: &Cluster, node: usize) -> u32 {
     let map = cluster.disk(node).inspect().ok().and_then(|it| it.map);
     map.expect("the folder has a map").epoch.generation.number()
@@ -78,9 +83,9 @@ fn in_the_mode_always_a_majority_of_the_folders_continues_without_a_loss() {
 }
 
 #[test]
-fn in_other_modes_an_absent_folder_is_waited_for_until_an_operator_gives_it_up() {
+fn an_operator_can_give_up_an_absent_folder_before_its_time_is_over() {
     for mode in sample(MODES.into_iter().filter(|&mode| mode != Always)) {
-        let mut it = Scenario::new(3, mode);
+        let mut it = patient(mode);
         it.end(&ALL, PowerCut);
         it.start(&[1, 2]);
         it.assert_waits(1, "waits for n3");
@@ -187,7 +192,7 @@ fn a_running_cluster_refills_an_empty_or_stale_folder() {
 
 #[test]
 fn a_folder_from_before_the_last_start_is_not_mistaken_for_the_newest() {
-    let mut it = Scenario::new(3, EverySecond);
+    let mut it = patient(EverySecond);
     let stale = it.cluster.disk(1).duplicate();
     it.verify_after_power_cut();
     it.make_durable();
@@ -201,7 +206,7 @@ fn a_folder_from_before_the_last_start_is_not_mistaken_for_the_newest() {
 
 #[test]
 fn folders_that_were_set_back_and_start_first_do_not_win() {
-    let mut it = Scenario::new(3, EverySecond);
+    let mut it = patient(EverySecond);
     let old = [1, 2].map(|node| (node, it.cluster.disk(node).duplicate()));
     it.make_durable();
     it.end(&ALL, PowerCut);

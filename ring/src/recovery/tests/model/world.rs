@@ -8,6 +8,7 @@ use crate::fixture::{
     apply_change, cluster_map, member, node, partition, report, set_placement, set_replicas,
     try_apply_change,
 };
+use crate::recovery::records::PossibleVoters;
 use crate::recovery::*;
 use crate::{
     ClusterVersion, LeaderReport, LeaderReports, MapChange, Member, MemberState, Observed,
@@ -22,17 +23,31 @@ const GROUP: GroupId = GroupId::Partition(ID);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules {
     pub(super) keeps_initial_replica: bool,
-    /// False: cluster version 2.
-    pub(super) retires: bool,
+    pub(super) version: u16,
+    pub(super) lost_majority: LostMajority,
+    pub(super) mistake: Option<Mistake>,
     pub(super) awaits_voters: bool,
     /// False: a higher minimum of replicas applies at once.
     pub(super) defers_minimum: bool,
 }
 
+/// A wrong input of the decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mistake {
+    OnlyLastPlacementCounts,
+    SilenceCounts,
+    SettingIsIgnored,
+    LastPositionIsIgnored,
+    /// A write is confirmed as saved when one file has it.
+    OneDiskConfirms,
+}
+
 impl Rules {
     pub(super) const CURRENT: Self = Self {
         keeps_initial_replica: true,
-        retires: true,
+        version: 4,
+        lost_majority: LostMajority::Wait,
+        mistake: None,
         awaits_voters: true,
         defers_minimum: true,
     };
@@ -56,10 +71,21 @@ pub(super) enum Fault {
     MoreReplicas,
     /// An operator sets one replica.
     FewerReplicas,
+    /// Of the first replicas, one stays down, and the other two restart.
+    PowerCut,
+    /// Of the first replicas, one stays down, and another restarts.
+    KillAndRestart,
+    /// At any time in the first generation, the others may have no contact with the slow machine, and so retire.
+    CutOff,
+    /// The cluster begins with two replicas.
+    TwoReplicas,
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 12] = [
+        Self::PowerCut,
+        Self::KillAndRestart,
+        Self::CutOff,
         Self::Restart,
         Self::RestartTwo,
         Self::CleanRestart,
@@ -83,6 +109,7 @@ pub(super) enum Step {
     Fault(Fault, usize),
     SlowJoins,
     Plan,
+    ConfirmVoters,
     SlowGetsMap,
     SlowHasLoaded,
     SlowAnswers,
@@ -93,8 +120,10 @@ pub(super) enum Step {
     Reconfigure(u8),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Violation {
+    SoleCopyAcknowledges,
+    OutdatedCopyServes,
     ReplacedGenerationCommits,
     LeaderLacksWrite,
     WriteInNoCopy,
@@ -153,6 +182,8 @@ struct Machine {
     map: Number,
     replica: Option<Open>,
     file: Option<File>,
+    /// Without folders: the log of the previous process, if that has stopped cleanly. Only its position is left.
+    last: Option<Data>,
 }
 
 impl Machine {
@@ -194,6 +225,11 @@ pub(super) struct State {
     write: Write,
     /// True if one voter has acknowledged the write, as the number of replicas allowed, or before it was reached.
     is_write_unreplicated: bool,
+    /// True if `SAVE` or `WAITAOF` has confirmed the write, or it is older than the bound of the mode.
+    is_write_saved: bool,
+    write_generation: Generation,
+    /// That of the last step.
+    violation: Option<Violation>,
     faults_done_bits: u8,
     /// True if a machine has failed while the partition had fewer than three voters.
     has_failed_early: bool,
@@ -229,23 +265,31 @@ impl World {
     pub(super) fn first_states(&mut self) -> Vec<State> {
         let mut map = cluster_map(4, 1);
         map.members.values_mut().for_each(|it| *it = process(it.node));
-        map.versions = Versions::at(ClusterVersion::new(if self.rules.retires { 3 } else { 2 }));
+        map.versions = Versions::at(ClusterVersion::new(self.rules.version));
+        map.recovery.lost_majority = self.rules.lost_majority;
         apply_change(&mut map, set_placement(GroupId::Controller, &[1, 2, 3], None));
         let has = |fault| self.faults.contains(&fault);
         if has(Fault::MoreReplicas) && !has(Fault::FewerReplicas) {
             map.settings.replicas = 1;
+        } else if has(Fault::TwoReplicas) {
+            map.settings.replicas = 2;
+            apply_change(&mut map, set_placement(partition(0), &[1, 2], Some(1)));
         } else {
             apply_change(&mut map, set_placement(partition(0), &[1, 2, 3], Some(1)));
         }
         let placement = map.partitions[&ID].placement.clone();
         let membership = self.membership(&placement, |_| true);
         let generation = Generation::new(1);
+        if let Some(voters) = map.unconfirmed_voters(ID, &report(generation, &placement)) {
+            apply_change(&mut map, MapChange::ConfirmVoters { voters: vec![voters] });
+        }
         let data = Some(Data { generation, index: 1, has_write: false, membership });
         let map = self.number_of(map.with_persistence(self.mode).unwrap());
         let machines = [1, 2, 3, 4].map(node).map(|process| {
             let open = |id| Open { id, generation, phase: Phase::Running, data };
             let replica = placement.replica_on(process).map(open);
-            let mut machine = Machine { process, health: Health::Up, map, replica, file: None };
+            let mut machine =
+                Machine { process, health: Health::Up, map, replica, file: None, last: None };
             self.save(&mut machine, false);
             machine
         });
@@ -256,6 +300,9 @@ impl World {
             old_answer: None,
             write: Write::Unsent,
             is_write_unreplicated: false,
+            is_write_saved: false,
+            write_generation: generation,
+            violation: None,
             faults_done_bits: 0,
             has_failed_early: false,
         };
@@ -263,6 +310,7 @@ impl World {
     }
 
     pub(super) fn check(&self, state: &State) -> Result<(), Violation> {
+        state.violation.map_or(Ok(()), Err)?;
         for (_, leader) in self.quorums(state) {
             if leader.generation < self.map(state.map).partitions[&ID].generation {
                 return Err(Violation::ReplacedGenerationCommits);
@@ -286,6 +334,12 @@ impl World {
     /// Returns true if the manual promises that the partition continues by itself.
     pub(super) fn must_serve(&self, state: &State) -> bool {
         let has = |fault| self.faults.contains(&fault);
+        if has(Fault::PowerCut) || has(Fault::KillAndRestart) {
+            let may_continue = self.mode == PersistenceMode::Always
+                || self.mode != PersistenceMode::Off && has(Fault::PowerCut)
+                || self.rules.lost_majority == LostMajority::Continue;
+            return may_continue && self.faults.len() == 1;
+        }
         let down_count = state.machines.iter().filter(|it| it.health == Health::Down).count();
         let has_final_files = self.mode == PersistenceMode::Always
             || self.mode != PersistenceMode::Off && !has(Fault::Restart) && !has(Fault::RestartTwo);
@@ -297,6 +351,7 @@ impl World {
                 || down_count == 1
                     && has_final_files
                     && !has(Fault::LoseDisk)
+                    && !has(Fault::CutOff)
                     && !has(Fault::FewerReplicas)
                     && !state.has_failed_early)
     }
@@ -349,8 +404,13 @@ impl World {
     fn strike(&mut self, mut state: State, fault: Fault, at: usize) -> Vec<State> {
         let before = state.machines[at];
         let mut synced = before;
-        self.save(&mut synced, fault == Fault::CleanRestart && self.rules.retires);
-        let restarted = Machine { process: node(before.process.number() + 10), ..before };
+        self.save(&mut synced, fault == Fault::CleanRestart && self.rules.version >= 3);
+        let has_positions = fault == Fault::CleanRestart && self.mode == PersistenceMode::Off;
+        let last = before
+            .replica
+            .filter(|it| has_positions && it.phase != Phase::Loading)
+            .and_then(|it| it.data);
+        let restarted = Machine { process: node(before.process.number() + 10), last, ..before };
         let (after, files) = match fault {
             Fault::Restart => (restarted, vec![before.file, synced.file]),
             Fault::RestartTwo => {
@@ -361,6 +421,10 @@ impl World {
                 let first = self.strike(state, Fault::Restart, at).into_iter();
                 return first.flat_map(|it| self.strike(it, Fault::Restart, other)).collect();
             }
+            Fault::PowerCut | Fault::KillAndRestart => {
+                return self.strike_several(state, fault, at);
+            }
+            Fault::CutOff | Fault::TwoReplicas => return Vec::new(),
             Fault::CleanRestart => (restarted, vec![synced.file]),
             Fault::Kill => (Machine { health: Health::Down, ..before }, vec![before.file]),
             Fault::LoseDisk => (Machine { health: Health::Destroyed, ..before }, vec![None]),
@@ -389,6 +453,16 @@ impl World {
             state
         };
         files.into_iter().map(with_file).collect()
+    }
+
+    fn strike_several(&mut self, state: State, fault: Fault, at: usize) -> Vec<State> {
+        let other = (at + 1) % 3;
+        if at == 3 || state.machines[other].health != Health::Up {
+            return Vec::new();
+        }
+        let second = if fault == Fault::PowerCut { Fault::RestartTwo } else { Fault::Restart };
+        let first = self.strike(state, Fault::Kill, at).into_iter();
+        first.flat_map(|it| self.strike(it, second, other)).collect()
     }
 
     fn change_replicas(&mut self, state: State, replicas: u8, replicas_min: u8) -> Vec<State> {
@@ -431,6 +505,37 @@ impl World {
         let reported = self.quorums(state).iter().map(|(_, leader)| *leader).max();
         let map = self.plan(state.map, reported.map(|it| it.membership), up_bits);
         steps.push((Step::Plan, State { map, ..*state }));
+        // Only a later fault can show the effect.
+        if state.faults_done_bits.count_ones() as usize != self.faults.len() {
+            self.add_confirmations(state, steps);
+        }
+    }
+
+    fn add_confirmations(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
+        let map = self.map(state.map);
+        for (bits, leader) in self.quorums(state) {
+            let report = self.report(&map, leader.membership);
+            let Some(voters) = map.unconfirmed_voters(ID, &report) else { continue };
+            let mut next = self.sync(self.commit(state, bits, leader), bits);
+            let change = MapChange::ConfirmVoters { voters: vec![voters] };
+            next.map = self.apply(state.map, &change).unwrap();
+            steps.push((Step::ConfirmVoters, next));
+        }
+    }
+
+    fn sync(&self, mut state: State, bits: u8) -> State {
+        for at in MACHINES.into_iter().filter(|at| bits >> at & 1 == 1) {
+            self.save(&mut state.machines[at], false);
+        }
+        state
+    }
+
+    fn report(&self, map: &ClusterMap, membership: Number) -> LeaderReport {
+        let Configuration { epoch, halves } = &self.memberships[membership as usize];
+        let voters = BTreeSet::from_iter(halves[0].keys().copied());
+        let (epoch, leader) = (*epoch, *voters.first().unwrap());
+        let settled = report(map.partitions[&ID].generation, &map.partitions[&ID].placement);
+        LeaderReport { epoch, leader, voters, ..settled }
     }
 
     /// The map after the next planned change of the partition, or of the minimum.
@@ -444,17 +549,14 @@ impl World {
         let alive = known.iter().copied().filter(is_up).collect();
         let leaving = map.members.values().filter(|it| it.state == MemberState::Leaving);
         let departing = leaving.map(|it| it.node).collect();
-        let observed = Observed { alive, known, departing, ..Observed::default() };
+        let silent = known.iter().copied().filter(|it| !is_up(it)).collect();
+        let observed = Observed { alive, known, silent, departing, ..Observed::default() };
         let before = map.partitions[&ID].clone();
-        let mut reports = LeaderReports::from_iter(reported.map(|it| {
-            let Configuration { epoch, halves } = &self.memberships[it as usize];
-            let voters = BTreeSet::from_iter(halves[0].keys().copied());
-            let (epoch, leader) = (*epoch, *voters.first().unwrap());
-            let settled = report(before.generation, &before.placement);
-            (GROUP, LeaderReport { epoch, leader, voters, ..settled })
-        }));
-        let settings = map.settings;
-        let is_same = |map: &ClusterMap| map.partitions[&ID] == before && map.settings == settings;
+        let mut reports =
+            LeaderReports::from_iter(reported.map(|it| (GROUP, self.report(&map, it))));
+        let settings = |map: &ClusterMap| (map.settings, map.holds_writes(GROUP));
+        let first = settings(&map);
+        let is_same = |map: &ClusterMap| map.partitions[&ID] == before && settings(map) == first;
         while is_same(&map) {
             reports.insert(GroupId::Controller, report(map.epoch.generation, &map.controller));
             let mut seen = map.clone();
@@ -516,12 +618,7 @@ impl World {
         for (bits, leader) in self.quorums(state) {
             let appended = Data { index: leader.index + 1, ..leader };
             if state.write == Write::Unsent && self.accepts_writes(state, leader) {
-                let next = self.commit(state, bits, Data { has_write: true, ..appended });
-                let is_write_unreplicated = self.voters(leader).len() == 1
-                    && (leader.generation == Generation::new(1)
-                        || self.map(state.map).settings.replicas == 1);
-                let next = State { write: Write::Acknowledged, is_write_unreplicated, ..next };
-                steps.push((Step::Write(bits), next));
+                self.add_writes(state, bits, appended, steps);
             }
             let open = Vec::from_iter(in_set(state, bits).filter_map(Machine::running));
             let is_leader = |it: &Machine| it.running().is_some_and(|it| it.data == Some(leader));
@@ -548,6 +645,30 @@ impl World {
                 steps.push((Step::Reconfigure(bits), next));
             }
         }
+    }
+
+    fn add_writes(&self, state: &State, bits: u8, entry: Data, steps: &mut Vec<(Step, State)>) {
+        let mut next = self.commit(state, bits, Data { has_write: true, ..entry });
+        let is_sole = self.voters(entry).len() == 1;
+        next.write = Write::Acknowledged;
+        next.is_write_unreplicated = is_sole
+            && (entry.generation == Generation::new(1)
+                || self.map(state.map).settings.replicas == 1);
+        if self.mode == PersistenceMode::Off {
+            next.write_generation = entry.generation;
+        } else if is_sole && self.faults == [Fault::RestartTwo] && self.waits() {
+            next.violation = Some(Violation::SoleCopyAcknowledges);
+        }
+        steps.push((Step::Write(bits), next));
+        if self.mode == PersistenceMode::EverySecond && self.rules.version >= 4 && self.waits() {
+            let is_wrong = self.rules.mistake == Some(Mistake::OneDiskConfirms);
+            let saved = self.sync(next, if is_wrong { 1 << bits.trailing_zeros() } else { bits });
+            steps.push((Step::Write(bits), State { is_write_saved: true, ..saved }));
+        }
+    }
+
+    fn waits(&self) -> bool {
+        self.rules.lost_majority == LostMajority::Wait
     }
 
     fn commit(&self, state: &State, bits: u8, data: Data) -> State {
@@ -581,13 +702,17 @@ impl World {
             let votes = all().filter_map(|at| voters.get(&running[at]?.id));
             (2 * votes.count() > voters.len()).then(|| (all().map(|at| 1 << at).sum(), leader))
         };
-        let sets = generations.into_iter().flat_map(|it| [(it, None), (it, Some(state.slow))]);
+        // Before it is cut off, the slow machine may commit the write with only one of the others.
+        let may_lag = self.faults.contains(&Fault::CutOff) && state.write == Write::Unsent;
+        let left_out = [None, Some(state.slow)].into_iter().chain(may_lag.then_some(Some(1)));
+        let sets = generations.into_iter().flat_map(|it| left_out.clone().map(move |at| (it, at)));
         sets.filter_map(quorum).collect()
     }
 
     fn accepts_writes(&self, state: &State, leader: Data) -> bool {
         let (map, count) = (self.map(state.map), self.voters(leader).len());
         count >= map.settings.replicas_min.into()
+            && !map.holds_writes(GROUP)
             && (!self.rules.awaits_voters
                 || leader.generation == Generation::new(1)
                 || count >= map.voters_after_recovery_count())
@@ -600,8 +725,11 @@ impl World {
             let others = MACHINES.into_iter().filter(|&at| at != state.slow);
             let answers = others.map(|at| state.machines[at]).chain(slow_answer);
             let answers = Vec::from_iter(answers.filter(|it| it.health == Health::Up));
-            let evidence = self.evidence(&map, &answers);
-            self.execute(&after, &map, &evidence, decide(&map, GROUP, &evidence).unwrap(), steps);
+            let (mut seen, mut evidence) = (Rc::clone(&map), self.evidence(&map, &answers));
+            if let Some(mistake) = self.rules.mistake {
+                falsify(mistake, Rc::make_mut(&mut seen), &mut evidence);
+            }
+            self.execute(&after, &map, &evidence, decide(&seen, GROUP, &evidence).unwrap(), steps);
         }
         steps.push((Step::Waits, after));
     }
@@ -616,6 +744,16 @@ impl World {
                 let open = replica.filter(|it| it.phase != Phase::Loading);
                 let info = |it: Open| self.info(it.id, it.generation, it.data, it.phase);
                 evidence.replicas.insert(process, open.map(info).into_iter().collect());
+            }
+            if let Some(Data { generation, index, .. }) = machine.last {
+                let position = LogPosition { index: index.into(), ..LogPosition::default() };
+                let last = LastPositions {
+                    cluster: map.cluster,
+                    node: node(process.number() - 10),
+                    logs: vec![(GROUP, generation, position)],
+                    ..LastPositions::default()
+                };
+                evidence.last_positions.insert(process, last);
             }
             if map.persistence.is_on() {
                 let copy = |File { id, writer, data, is_final }| {
@@ -663,7 +801,7 @@ impl World {
         match decision {
             Decision::Continue | Decision::Wait(_) | Decision::AskOperator(_) => {}
             // A replica that has a leader refuses.
-            Decision::Retire { .. } if !self.quorums(state).is_empty() => {}
+            Decision::Retire { .. } if self.has_leader(state) => {}
             Decision::Retire { replicas, .. } => {
                 for at in MACHINES {
                     let mut next = *state;
@@ -678,17 +816,58 @@ impl World {
                     }
                 }
             }
-            Decision::Recover(survivor) => {
+            Decision::Recover(survivor) | Decision::RecoverWithLoss(survivor) => {
                 let generation = Generation::new(map.partitions[&ID].generation.number() + 1);
                 let mut members =
                     evidence.replicas.keys().filter(|it| map.members.contains_key(it));
                 let Some(survivor) = survivor.or_else(|| members.next().copied()) else { return };
-                let change = MapChange::RecoverPartition { partition: ID, generation, survivor };
-                let recovered = self.apply(state.map, &change);
-                steps.extend(
-                    recovered.map(|map| (Step::Recover(survivor), State { map, ..*state })),
-                );
+                let change = match self.rules.version {
+                    ..4 => MapChange::RecoverPartition { partition: ID, generation, survivor },
+                    4.. => MapChange::RecoverAndHold {
+                        partition: ID,
+                        generation,
+                        survivor,
+                        placement: None,
+                    },
+                };
+                let Some(map) = self.apply(state.map, &change) else { return };
+                let mut next = State { map, ..*state };
+                let machine = state.machines.iter().find(|it| it.process == survivor);
+                let copy = machine.and_then(|it| it.data().max());
+                if self.waits() && copy.is_some_and(|it| it.generation < state.write_generation) {
+                    next.violation = Some(Violation::OutdatedCopyServes);
+                }
+                if state.write == Write::Acknowledged
+                    && matches!(decision, Decision::RecoverWithLoss(_))
+                    && self.may_lose_write(state)
+                {
+                    next.write = Write::Gone;
+                }
+                steps.push((Step::Recover(survivor), next));
             }
+        }
+    }
+
+    fn has_leader(&self, state: &State) -> bool {
+        self.quorums(state).iter().any(|(bits, leader)| {
+            !self.faults.contains(&Fault::CutOff)
+                || bits >> state.slow & 1 == 0
+                || leader.generation > Generation::new(1)
+        })
+    }
+
+    /// The guarantees, from the true state.
+    fn may_lose_write(&self, state: &State) -> bool {
+        let runs =
+            |node| state.machines.iter().any(|it| it.process == node && it.health == Health::Up);
+        let newest = state.machines.iter().flat_map(|it| it.data()).max();
+        let has_live_majority = newest.map(|it| self.voters(it)).is_some_and(|voters| {
+            2 * voters.values().filter(|&&it| runs(it)).count() > voters.len()
+        });
+        match self.mode {
+            PersistenceMode::Always => false,
+            PersistenceMode::Off => !self.waits(),
+            _ => !self.waits() || !state.is_write_saved && !has_live_majority,
         }
     }
 
@@ -738,8 +917,29 @@ impl World {
     }
 }
 
+fn falsify(mistake: Mistake, map: &mut ClusterMap, evidence: &mut Evidence) {
+    match mistake {
+        Mistake::OnlyLastPlacementCounts => {
+            let count_min = map.partitions[&ID].placement.replicas.len();
+            map.recovery
+                .voters
+                .insert(ID, PossibleVoters { count_min, ..PossibleVoters::default() });
+        }
+        Mistake::SilenceCounts => {
+            evidence
+                .ended
+                .extend(map.members.keys().filter(|it| !evidence.replicas.contains_key(it)));
+        }
+        Mistake::SettingIsIgnored => map.recovery.lost_majority = LostMajority::Continue,
+        Mistake::LastPositionIsIgnored => {
+            evidence.last_positions.values_mut().for_each(|it| it.logs[0].2.index = 0);
+        }
+        Mistake::OneDiskConfirms => {}
+    }
+}
+
 fn process(id: NodeId) -> Member {
-    Member { node: id, version: "0.1.2+v1-3.disk".to_owned(), ..member(id.number() % 10) }
+    Member { node: id, version: "0.1.3+v1-4.disk".to_owned(), ..member(id.number() % 10) }
 }
 
 fn in_set(state: &State, bits: u8) -> impl Iterator<Item = Machine> {

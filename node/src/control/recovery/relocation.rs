@@ -1,0 +1,70 @@
+//! A start of all nodes at new addresses, after a clean stop.
+//!
+//! The folders may be copies, and the originals running. So the start takes a new cluster id, and the members count as ended only
+//! for that id. Its first map names the processes of its ballot, which no original folder knows.
+//!
+//! A clean stop counts once: a successor saves its promise or a map in which it is the member, before it takes part.
+
+use std::sync::Arc;
+
+use scatterhoard_cluster::Target;
+use scatterhoard_ring::{ClusterMap, Feature, NodeId};
+use tokio::time::Instant;
+use tracing::info;
+
+use super::answer::TIMEOUT;
+use super::collect::Collection;
+use crate::control::context::ControlContext;
+use crate::control::messages::FetchMapRequest;
+use crate::peer::request::Request as _;
+use crate::storage::Storage;
+
+impl Collection {
+    /// Counts all members as ended, if only a start with a new cluster id may do that. Returns true in this case.
+    pub(crate) fn relocate(&mut self) -> bool {
+        let (map, answers) = (&self.cluster_map, &self.answers);
+        let relocates = map.versions.allows(Feature::RecoveryRecords)
+            && map.members.keys().any(|it| !self.evidence.ended.contains(it))
+            && self.evidence.replicas.is_empty()
+            && self.evidence.has_all_stopped_folders(map)
+            && answers.join_list.unresolved.is_empty()
+            && answers.join_list.resolved.iter().all(|it| answers.by_address.contains_key(it));
+        if relocates {
+            self.evidence.ended.extend(map.members.keys());
+        }
+        relocates
+    }
+
+    /// Completes the first map of such a start.
+    pub(crate) fn record_relocation(&self, core: &ControlContext, first: &mut ClusterMap) {
+        first.cluster = core.shared.rng.cluster_id();
+        first.recovery.relocated = self.evidence.ended.clone();
+        first.recovery.relocated_by = self.participants().into_keys().collect();
+    }
+
+    /// Adopts the new cluster id of a start in which this folder took part. Returns true if the answers must be collected again.
+    pub(crate) async fn follow_relocation(&self, core: &ControlContext, storage: &Storage) -> bool {
+        let (own, folder) = (&self.cluster_map, &storage.folder);
+        let has_promised = folder.update_promises(|it| !it.candidates.is_empty());
+        let mut must_retry = false;
+        for (&addr, answer) in &self.answers.by_address {
+            if !answer.is_foreign(own) || answer.info.epoch.generation <= own.epoch.generation {
+                continue;
+            }
+            let to = Target { node: NodeId::new(0), addr };
+            match FetchMapRequest.call(&core.shared.peers, to, Instant::now() + TIMEOUT).await {
+                Ok(map)
+                    if map.epoch > own.epoch
+                        && !map.recovery.relocated_by.is_disjoint(&folder.processes()) =>
+                {
+                    info!(cluster = %map.cluster, "the cluster has started at new addresses, with a new id");
+                    core.shared.cluster_map.restart(Arc::new(map));
+                    return true;
+                }
+                Ok(_) => {}
+                Err(_) => must_retry |= has_promised,
+            }
+        }
+        must_retry
+    }
+}

@@ -1,0 +1,87 @@
+//! Without a data folder, a replica of the controller acknowledges an entry only after its node has noted the position durably.
+//! See [`LastPositions`](scatterhoard_ring::LastPositions).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use openraft::EntryPayload;
+use scatterhoard_ring::{Epoch, LogPosition, MapChange};
+use tokio::sync::{Notify, watch};
+
+use super::{RaftReplica, ReplicaSpec, position};
+use crate::ClusterMapWatch;
+use crate::raft::LogId;
+
+/// Interval at which the noted epoch is lowered, if the last entries have turned out to change nothing.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Saves the end of a log, and an upper bound for the epochs of its changes. The future ends when no file states less.
+pub type PositionWriter =
+    Arc<dyn Fn(&ReplicaSpec, LogPosition, Epoch) -> BoxFuture<'static, ()> + Send + Sync>;
+
+#[derive(Default)]
+pub(crate) struct NotedPosition {
+    end: watch::Sender<Option<LogPosition>>,
+    wanted: Notify,
+}
+
+impl NotedPosition {
+    pub(crate) fn covers(&self, entry: Option<LogId>) -> bool {
+        *self.end.borrow() >= entry.map(position)
+    }
+
+    pub(crate) async fn wait_for(&self, entry: Option<LogId>) {
+        self.wanted.notify_one();
+        let _is_open =
+            self.end.subscribe().wait_for(|&end| end >= entry.map(position)).await.is_ok();
+    }
+}
+
+impl RaftReplica {
+    /// Returns the task that notes the positions until the replica stops. Call it before the log gets an entry.
+    pub(crate) fn note_positions(
+        self: Arc<Self>,
+        write: PositionWriter,
+        maps: ClusterMapWatch,
+    ) -> impl Future<Output = ()> + Send {
+        let noted = Arc::clone(self.noted.get_or_init(Arc::default));
+        self.log.wait_for_sync(Some(self.spec.replica));
+        let stop = self.stop_token.clone();
+        let noting = async move {
+            loop {
+                let end = self.log.last_log_id().map(position);
+                if let Some(end) = end {
+                    write(&self.spec, end, self.epoch_max(end, &maps)).await;
+                }
+                noted.end.send_modify(|it| *it = end.max(*it));
+                self.log.record_synced(end);
+                tokio::select! {
+                    biased;
+                    () = self.log.wait_for_entry_after(end.map_or(0, |it| it.index)) => {}
+                    () = noted.wanted.notified() => {}
+                    () = self.ticker.tick(CHECK_INTERVAL) => {}
+                }
+            }
+        };
+        async move { stop.run_until_cancelled(noting).await.unwrap_or(()) }
+    }
+
+    fn epoch_max(&self, end: LogPosition, maps: &ClusterMapWatch) -> Epoch {
+        let is_applied = self.applied_index() >= end.index;
+        let map = maps.newest().filter(|map| {
+            is_applied && map.epoch.generation == self.spec.generation && !maps.may_be_revoked(map)
+        });
+        map.map_or(Epoch { generation: self.spec.generation, index: end.index }, |it| it.epoch)
+    }
+
+    /// Returns true if the controller's log finishes a reshape after this epoch. A recovery drops the log from there on.
+    #[must_use]
+    pub fn finishes_reshape_after(&self, epoch: Epoch) -> bool {
+        self.spec.generation == epoch.generation
+            && self.log.entries().iter().filter(|it| it.log_id.index > epoch.index).any(|entry| {
+                matches!(&entry.payload, EntryPayload::Normal(it)
+                    if matches!(MapChange::decode(&it.0), Ok(MapChange::FinishReshape { .. })))
+            })
+    }
+}
