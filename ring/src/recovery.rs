@@ -78,6 +78,8 @@ pub enum Reason {
     Damaged(Vec<(NodeId, String)>),
     /// This voter of the controller may have made decisions that no node that answered knows.
     Unwitnessed(NodeId),
+    /// The last positions of this voter of the controller show decisions that no node that answered knows.
+    Ahead(NodeId),
 }
 
 /// Decides about a group. `None`: the map has no such group.
@@ -396,8 +398,6 @@ impl<'a> Case<'a> {
             return Quorum::Present;
         } else if !self.elects(|_| true) {
             return Quorum::Missing;
-        } else if self.is_divided() {
-            return Quorum::Divided;
         }
         let can_write = |node| !self.evidence.has_failed_disk(node);
         // Such a node can continue in place of the voters that cannot write.
@@ -408,7 +408,13 @@ impl<'a> Case<'a> {
             && !self.elects(can_write)
             && (self.voters().any(|node| self.has_ended(node)) || lacks_voter && has_successor)
             && self.has_most_members(can_write);
-        if is_stalled { Quorum::Stalled } else { Quorum::Present }
+        if is_stalled {
+            Quorum::Stalled
+        } else if self.is_divided() {
+            Quorum::Divided
+        } else {
+            Quorum::Present
+        }
     }
 
     /// The link between A and B is cut, and C reaches both. The time is only a hint: they retire, which is the proof. Without C,
@@ -675,11 +681,13 @@ impl<'a> Case<'a> {
             return Some(Reason::Outdated(best.node));
         }
         // The node with the promise may have created the next generation.
-        let voters = self.voters().chain(self.placement.nodes()).chain(*promised_to);
+        let voters = || self.voters().chain(self.placement.nodes()).chain(*promised_to);
         let is_known = |node| self.knows_decisions_of(parts.first().map(|it| it.0), node);
         let unwitnessed =
-            voters.filter(|&node| unwitnessed.contains(&node) && !is_known(node)).min();
-        unwitnessed.filter(|_| self.group == GroupId::Controller).map(Reason::Unwitnessed)
+            voters().filter(|&node| unwitnessed.contains(&node) && !is_known(node)).min();
+        let ahead = voters().filter(|&node| self.has_later_epoch(node) && !is_known(node)).min();
+        let reason = ahead.map(Reason::Ahead).or(unwitnessed.map(Reason::Unwitnessed));
+        reason.filter(|_| self.group == GroupId::Controller)
     }
 
     /// Returns true if the copy would undo a whole generation: A pauses, B continues alone, deletes a key and crashes, and A

@@ -36,7 +36,7 @@ const GAP_MAX: Duration = Duration::from_millis(1500);
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
 
-/// A member counts as silent after this time. A node that answers has joined by then.
+/// A member counts as silent after this time. Gossip has found a running one by then.
 const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// Maximum number of changes in one round. Further changes wait for the next round.
@@ -221,7 +221,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             failed_disks: health::members_with_failed_disks(core),
             free_bytes,
             departing,
-            silent: unseen.unseen_for(SILENT_AFTER),
+            silent: &unseen.unseen_for(SILENT_AFTER) - &core.recovery.returning.lock(),
             overdue: unseen.unseen_for(replace_after(&map)),
             held_for_long: unseen.find_held_for_long(&map, &reports),
             divided: core.recovery.divided.all(),

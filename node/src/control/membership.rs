@@ -59,6 +59,10 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of partitions instead of `auto`, if the cluster version has no reshapes.
 const PARTITIONS_WITHOUT_RESHAPES: u16 = 8;
 
+/// The node exits with this, since others may wait for it to create a cluster.
+const NO_MEMBER_LEFT: &str =
+    "removed from the cluster, and no member is left at the known addresses";
+
 /// Joins an existing cluster or creates one, as the configuration says.
 ///
 /// # Errors
@@ -75,7 +79,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
         let reason = match takeover::restrict(&core.shared.config, core.bootstrap.decide(&round)) {
             // Its cluster has continued without it, and may have moved to other addresses.
             BootstrapStep::Create if core.shared.config.rejoins.is_some() => {
-                "it was removed from its cluster, and finds no member; restart it if the cluster has ended".to_owned()
+                return Err(StartError::Refused(NO_MEMBER_LEFT.to_owned()));
             }
             BootstrapStep::Create if core.bootstrap.advance(round.unanswered()) => {
                 let unanswered = round.unanswered();

@@ -230,7 +230,7 @@ fn check_recoveries(transcript: &mut Transcript, variants: &mut Variants) {
     let last = json!({"cluster": 7, "node": 4, "logs": logs, "epoch": epoch, "promised": 3});
     transcript.check_serde::<PositionsResponse>("positions", variants, json!([last, null]));
     let promise = json!({"ballot": {"generation": 2, "round": 3, "node": 4}, "epoch": epoch});
-    let requests = json!([{"promise": promise, "present": [4, 5]}]);
+    let requests = json!([{"promise": promise, "present": [4, 5], "successors": [5]}]);
     transcript.check_serde::<NotedPromiseRequest>("noted promise", variants, requests);
     transcript.check_serde::<OperatorRequest>("operator requests", variants, json!(["n3", null]));
     transcript.check_serde::<LostGroups>("lost groups", variants, json!([{"Controller": "waits"}]));

@@ -67,6 +67,8 @@ pub(crate) struct Recovery {
     reported_ended: Mutex<BTreeSet<NodeId>>,
     /// Nodes that have ended, as an operator confirmed, and whose data folder another process has. It is still waited for.
     moved: Mutex<BTreeSet<NodeId>>,
+    /// Members whose successors had answered at the last recovery, and had not joined yet.
+    pub(super) returning: Mutex<BTreeSet<NodeId>>,
     /// Reason why each lost group is not yet recovered.
     lost_groups: Mutex<BTreeMap<GroupId, String>>,
     /// Peer addresses of nodes that search for a cluster, and the time of their last request. They may
@@ -342,6 +344,10 @@ async fn recover_partition(
              data that only the lost nodes had is lost"
         );
     }
+    let has_successor = |it: &NodeId| {
+        collection.evidence.ended.contains(it) && collection.evidence.has_folder_of(*it)
+    };
+    *core.recovery.returning.lock() = map.members.keys().copied().filter(has_successor).collect();
     let may_hold = map.versions.allows(Feature::RecoveryRecords) && map.members.len() > 1;
     let change = match may_hold || placement.is_some() {
         true => MapChange::RecoverAndHold { partition, generation, survivor: node, placement },

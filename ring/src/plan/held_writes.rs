@@ -59,5 +59,5 @@ fn wanted_count(load: &ClusterLoad<'_>, group: GroupId) -> usize {
 /// A third node that answers, but never completes its copy, must not stop the other two for ever.
 fn needed_count(load: &ClusterLoad<'_>, group: GroupId) -> usize {
     let able = placed(load, group).filter(|&it| is_able(load, it));
-    able.filter(|it| !load.observed.disconnected.contains(it)).count().min(KEEPING_COUNT)
+    able.count().min(KEEPING_COUNT)
 }

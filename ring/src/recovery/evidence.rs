@@ -110,7 +110,9 @@ impl Evidence {
     pub fn has_all_stopped_folders(&self, map: &ClusterMap) -> bool {
         map.members.keys().all(|&member| {
             let placed = BTreeSet::from_iter(map.replicas_on(member).map(|(.., id)| id));
-            self.folders.values().filter(|it| it.processes.contains(&member)).any(|folder| {
+            let mut folders = self.folders.values().filter(|it| it.processes.contains(&member));
+            // Of two, one may be the original, which must not follow the copies.
+            folders.next().filter(|_| folders.next().is_none()).is_some_and(|folder| {
                 let files =
                     || folder.copies.iter().filter(|it| placed.contains(&it.replica.replica));
                 files().all(|it| it.is_final) && (placed.is_empty() || files().next().is_some())

@@ -52,6 +52,16 @@ impl Case<'_> {
         })
     }
 
+    /// No witness outweighs this: A is cut off, B and C create a generation and restart, and A would create it again.
+    pub(super) fn has_later_epoch(&self, node: NodeId) -> bool {
+        !self.evidence.given_up.contains(&node)
+            && self
+                .evidence
+                .last_positions
+                .values()
+                .any(|it| it.node == node && it.epoch > self.map.epoch)
+    }
+
     /// Returns true if the map or the copy has every decision of an ended voter of the controller.
     pub(super) fn knows_decisions_of(&self, copy: Option<&CopyInfo>, node: NodeId) -> bool {
         self.last_positions(node).is_some_and(|it| it.epoch <= self.map.epoch)

@@ -486,7 +486,15 @@ impl RandomRun {
         let may_need_operator = self.cluster.nodes_count() == 2
             && self.plan.persistence().is_none()
             && self.plan.config.cluster_version_max.number() < 4;
+        let late = self
+            .plan
+            .persistence()
+            .is_none()
+            .then(|| self.cluster.elapsed() + Duration::from_secs(20));
         self.cluster.wait_through_pauses("the cluster has recovered", |cluster| {
+            if late.is_some_and(|it| cluster.elapsed() > it) {
+                few_copies::give_up_lost_decisions(cluster);
+            }
             if may_need_operator {
                 few_copies::confirm_unwitnessed_end(cluster);
             }

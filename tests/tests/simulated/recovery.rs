@@ -248,6 +248,8 @@ fn new_members_get_no_replicas_while_an_old_member_does_not_know_them() {
     cluster.kill(2);
     cluster.heal();
     cluster.split(&[1, 2, 3], &[4, 5]);
+    // Their last positions would make node 3 wait.
+    [1, 2].into_iter().for_each(|node| cluster.delete_state(node));
     cluster.restart(1);
     cluster.restart(2);
     // No other node can have data: node 3 may create a new generation, and only node 3 does.

@@ -48,7 +48,7 @@ fn a_survivor_that_has_missed_a_decision_waits_also_if_the_files_could_not_be_wr
         [1, 2].into_iter().for_each(|node| cluster.restart(node));
         cluster.wait(8 * SECOND);
         assert!(cluster.nodes_at_generation(2).is_empty(), "{Durability} a decision is given up");
-        assert!(cluster.lost_groups(3).contains("was unreachable before it ended"));
+        assert!(cluster.lost_groups(3).contains("waits for an operator"));
     }
 }
 
@@ -140,7 +140,8 @@ fn a_removed_node_joins_again_but_creates_no_cluster() {
     cluster.end_processes(&[2, 3], Outage::Kill);
     [2, 3].into_iter().for_each(|node| cluster.restart(node));
     cluster.wait(8 * SECOND);
-    assert_eq!(cluster.process_state(1), ProcessState::Joining, "{Invariant} it has a new cluster");
+    let has_exited = matches!(cluster.process_state(1), ProcessState::Refused(_));
+    assert!(has_exited, "{Invariant} it has a new cluster");
 }
 
 #[test]
@@ -201,4 +202,20 @@ fn the_fencing_token_of_a_write_that_was_given_up_is_not_issued_again() {
     assert_serves(&mut cluster, behind);
     assert_eq!(cluster.send_once(behind, "GET lock"), "nil");
     assert!(token(&mut cluster, behind).parse::<u64>().unwrap() > lost, "{Durability}");
+}
+
+#[test]
+fn a_recent_contact_does_not_outweigh_positions_that_are_ahead() {
+    let mut cluster =
+        with_key(Cluster::builder(3).partitions(1).replace_after(60 * SECOND).build(70));
+    cluster.isolate(3);
+    cluster.wait_until("the others decide", |it| it.send_once(1, CONTINUE) == "OK");
+    cluster.end_processes(&[1, 2], Outage::PowerCut);
+    cluster.wait(4 * SECOND);
+    cluster.heal();
+    [1, 2].into_iter().for_each(|node| cluster.restart(node));
+    cluster.wait(6 * SECOND);
+    assert!(cluster.lost_groups(3).contains("has the last decisions of"), "{Durability}");
+    ["n1", "n2"].into_iter().for_each(|name| cluster.confirm_ended(3, name).unwrap());
+    assert_serves(&mut cluster, 3);
 }

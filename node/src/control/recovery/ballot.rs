@@ -176,6 +176,8 @@ pub(crate) struct NotedPromiseRequest {
     promise: PromiseRequest,
     /// The nodes whose promise the candidate needs.
     present: BTreeSet<NodeId>,
+    /// Those that count with the positions of their predecessors.
+    successors: BTreeSet<NodeId>,
 }
 
 impl Versioned for NotedPromiseRequest {}
@@ -237,7 +239,8 @@ pub(super) async fn win(
         nodes.extend(successors.map(|(&addr, it)| (it.info.node, addr)));
         nodes.remove(&core.shared.node);
         let present = nodes.keys().copied().chain([core.shared.node]).collect();
-        let request = NotedPromiseRequest { promise: request.promise, present };
+        let successors = collection.evidence.last_positions.keys().copied().collect();
+        let request = NotedPromiseRequest { promise: request.promise, present, successors };
         note_promise(core, &request).await?;
         request_promises(core, collection, &nodes, request, SAVED_TIMEOUT).await?;
     } else {
@@ -298,7 +301,11 @@ async fn note_promise(
     request: &NotedPromiseRequest,
 ) -> Result<(), PromiseError> {
     let ballot = request.promise.ballot;
-    let is_noted = core.recovery.positions.note_promise(ballot.generation).await;
+    let is_noted = core
+        .recovery
+        .positions
+        .note_promise(ballot.generation, request.successors.contains(&core.shared.node))
+        .await;
     is_noted.then_some(()).ok_or(PromiseError::NotNoted)?;
     core.recovery.promise.support(ballot, |node| request.present.contains(&node))
 }

@@ -56,6 +56,11 @@ impl Collection {
                     Vec::from_iter(files).join("; ")
                 )
             }
+            Reason::Ahead(node) => format!(
+                "waits for an operator: no node that answers has the last decisions of {}. If no other node runs, give \
+                 them up: `hoard recover --ended NAME`",
+                self.describe(*node)
+            ),
             Reason::Unwitnessed(node) => format!(
                 "waits for an operator: {} was unreachable before it ended, and later decisions of the \
                  controller may be unknown",

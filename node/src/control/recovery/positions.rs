@@ -87,10 +87,10 @@ impl Positions {
         })
     }
 
-    /// Returns true if no later process at this address can support another candidate with these positions.
-    pub(super) async fn note_promise(&self, generation: Generation) -> bool {
+    /// Returns true if no later process at this address can support another candidate with the positions that count.
+    pub(super) async fn note_promise(&self, generation: Generation, uses_inherited: bool) -> bool {
         let noted = self.update(|it| it.promised = generation.max(it.promised));
-        timeout(TIMEOUT, noted).await.is_ok() && self.inherited.get() == self.inherited().as_ref()
+        timeout(TIMEOUT, noted).await.is_ok() && (!uses_inherited || self.inherited().is_some())
     }
 }
 

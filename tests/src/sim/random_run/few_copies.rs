@@ -1,7 +1,8 @@
 //! The end of a process in a cluster with fewer than three copies of its data: one or two nodes, or `--replicas` 1 or 2.
 //!
 //! Such a cluster need not serve until the node is back. But it must then recover, and lose nothing that a disk or the second
-//! copy has. Only [earlier cluster versions](confirm_unwitnessed_end) may need an operator.
+//! copy has. Only [earlier cluster versions](confirm_unwitnessed_end) and
+//! [lost decisions](give_up_lost_decisions) may need an operator.
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -17,6 +18,19 @@ pub(super) fn confirm_unwitnessed_end(cluster: &mut Cluster) {
     for (node, other) in [(1, "n2"), (2, "n1")] {
         if cluster.lost_groups(node).contains("was unreachable before it ended")
             && cluster.confirm_ended(node, other).is_ok()
+        {
+            cluster.count("recoveries that needed an operator");
+        }
+    }
+}
+
+/// Acts as the operator if a decision of the controller has ended with all processes that had it.
+pub(super) fn give_up_lost_decisions(cluster: &mut Cluster) {
+    for node in cluster.nodes() {
+        let text = cluster.lost_groups(node);
+        let rest = text.split_once("has the last decisions of ").map(|it| it.1);
+        if let Some((name, _)) = rest.and_then(|it| it.split_once(' '))
+            && cluster.confirm_ended(node, name).is_ok()
         {
             cluster.count("recoveries that needed an operator");
         }

@@ -1,7 +1,7 @@
 //! A search through the failures of the controller: three machines, one entry, two crashes, and ballots.
 //!
 //! [`decide`] is the real one. Each collection reaches any set of machines, and each promise is a step of its own. An ended process
-//! never has a witness.
+//! has a witness, unless it has given a promise.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -210,7 +210,7 @@ impl World {
                 epoch: if machine.has_synced_entry { unknown } else { self.map.epoch },
                 promised: Generation::new(if machine.has_lost_promise { 2 } else { 0 }),
             };
-            evidence.unwitnessed.insert(first);
+            evidence.unwitnessed.extend(machine.has_lost_promise.then_some(first));
             evidence.last_positions.insert(current, last);
         }
     }
