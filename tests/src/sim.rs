@@ -48,5 +48,6 @@ pub use firewall::Traffic;
 pub use host::ProcessState;
 pub use invariants::Coverage;
 pub use net::TurmoilNet;
+pub use state_dir::StateFault;
 pub use talk::Connection;
 pub use trace::Trace;

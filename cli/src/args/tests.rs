@@ -6,7 +6,7 @@ use crate::config::settings::tests::refused_line;
 use crate::units::ByteSize;
 
 /// Flags of `hoard node` that must keep their names.
-const NODE_FLAGS: [&str; 48] = [
+const NODE_FLAGS: [&str; 49] = [
     "--listen",
     "--any-key",
     "--http",
@@ -43,6 +43,7 @@ const NODE_FLAGS: [&str; 48] = [
     "--admin-token-file",
     "--protected-mode",
     "--replace-after",
+    "--lost-majority",
     "--write-timeout",
     "--script-timeout",
     "--any-key-database-0",

@@ -153,6 +153,7 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
             MapChange::SetLibraries { replaces, sources }
         }
         MetadataAction::SetUsers { replaces, encoded } => MapChange::SetUsers { replaces, encoded },
+        MetadataAction::SetLostMajority(value) => MapChange::SetLostMajority { value },
         MetadataAction::SetPersistence(mode) => MapChange::SetPersistence { mode },
         MetadataAction::SetMaster { replaces, node } => {
             let map = core.shared.cluster_map.newest().ok_or(MetadataError::NotDone)?;

@@ -34,6 +34,7 @@ mod random;
 mod recovery;
 mod replicas;
 mod reshapes;
+mod restarts;
 mod rewritten;
 mod roles;
 mod scans;
