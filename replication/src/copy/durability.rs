@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use scatterhoard_ring::{Epoch, GroupId, LogPosition, Persistence, PersistenceMode, ReplicaId};
 use tokio::sync::{Notify, oneshot, watch};
