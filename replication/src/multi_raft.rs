@@ -1,6 +1,7 @@
 //! Manages all replicas of this process and receives their Raft messages.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -34,10 +35,13 @@ use crate::snapshot_receiver::{IncomingSnapshot, SnapshotReceiver};
 use crate::state_machine::{Corrupt, MissingPart, SnapshotHandle, SnapshotInstaller, StateMachine};
 use crate::transfer_progress::TransferProgress;
 
-/// Maximum delay of a snapshot message while the node lacks memory, and the polling interval. Several
+/// Maximum delay of a snapshot's piece while the node lacks memory, and the polling interval. Several
 /// messages are in flight, so a node whose memory stays full still receives some megabytes per second.
 const MEMORY_WAIT_MAX: Duration = Duration::from_millis(500);
 const MEMORY_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Pieces are delayed only after their snapshot has enlarged the replica by this part.
+const GROWTH_DIVISOR: u64 = 16;
 
 /// The replicas of this process. Cheap to clone.
 #[derive(Clone)]
@@ -433,7 +437,18 @@ impl MultiRaft {
                 Ok(())
             });
         if is_accepted {
-            self.0.tasks.spawn(reply_when_installed(group, backlog, reply));
+            let may_wait = kind == RaftMessageKind::SnapshotPiece && has_grown(&group);
+            self.0.tasks.spawn(async move {
+                if let Some(backlog) = backlog
+                    && let Err(error) = backlog.await
+                {
+                    return warn!(group = %group.spec().group, %error, "snapshot installation failed");
+                }
+                if may_wait {
+                    wait_for_memory(&group).await;
+                }
+                reply.send(Bytes::new());
+            });
         }
         Ok(())
     }
@@ -441,6 +456,7 @@ impl MultiRaft {
     fn open_snapshot(&self, to: RunningReplica, vote: Vote, missing: MissingPart) -> u64 {
         let RunningReplica { replica: group, state_machine } = to;
         let replica = group.spec().replica;
+        group.bytes_before_snapshot.store(state_machine.bytes(), Ordering::Relaxed);
         let session =
             self.0.snapshot_receiver.open(replica, vote, state_machine.begin_install(missing));
         let groups = self.clone();
@@ -509,23 +525,18 @@ fn install_entries(
     Ok(())
 }
 
-/// Responds to a snapshot message after it is installed. If this node lacks memory, the response is delayed, so that
-/// leaders can evict keys before more data arrives.
-async fn reply_when_installed(
-    group: Arc<RaftReplica>,
-    backlog: Option<BoxFuture<'static, Result<(), Corrupt>>>,
-    reply: Responder,
-) {
-    if let Some(backlog) = backlog
-        && let Err(error) = backlog.await
-    {
-        return warn!(group = %group.spec().group, %error, "snapshot installation failed");
-    }
+fn has_grown(group: &RaftReplica) -> bool {
+    let before = group.bytes_before_snapshot.load(Ordering::Relaxed);
+    group.state_machine().bytes() > before + before / GROWTH_DIVISOR
+}
+
+/// Lets leaders evict keys before more pieces arrive. Entries, and pieces that only replace older data, must not wait: the
+/// excess may be in this replica, and a snapshot that is slower than the writes never ends.
+async fn wait_for_memory(group: &RaftReplica) {
     let until = Instant::now() + MEMORY_WAIT_MAX;
     while group.state_machine().pressure().excess_bytes > 0 && Instant::now() < until {
         tokio::time::sleep(MEMORY_CHECK_INTERVAL).await;
     }
-    reply.send(Bytes::new());
 }
 
 #[cfg(test)]

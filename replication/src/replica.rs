@@ -206,6 +206,8 @@ pub struct RaftReplica {
     failure: OnceLock<String>,
     is_retiring: AtomicBool,
     has_retired: AtomicBool,
+    /// The size of the state when the last incoming snapshot began.
+    pub(crate) bytes_before_snapshot: AtomicU64,
     pub(crate) noted: OnceLock<Arc<noted_position::NotedPosition>>,
 }
 
@@ -277,6 +279,7 @@ impl RaftReplica {
             failure: OnceLock::new(),
             is_retiring: AtomicBool::new(false),
             has_retired: AtomicBool::new(false),
+            bytes_before_snapshot: AtomicU64::new(0),
             noted: OnceLock::new(),
         })
     }

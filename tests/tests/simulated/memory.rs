@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use scatterhoard_check::failure::Failure::Liveness;
 use scatterhoard_check::history::Action;
 use scatterhoard_store::Policy;
 use scatterhoard_tests::sim::{Cluster, Connection, Port, ProcessState};
@@ -124,6 +125,33 @@ fn a_slow_follower_does_not_delay_writes_and_catches_up() {
     let slowest = cluster.wait_task(&writes);
     assert!(slowest < SECOND, "a write took {slowest:?}");
     cluster.wait_converged();
+}
+
+#[test]
+fn a_follower_above_its_memory_limit_catches_up_during_fast_writes() {
+    let builder = Cluster::builder(3).partitions(1).replace_after(60 * SECOND);
+    let builder = builder.log_bytes_max(256 << 10).maxmemory(4 * MIB, Policy::AllKeysLru);
+    let mut cluster = builder.build(605);
+    let leader = cluster.leader_of("k");
+    let (follower, connection) = (1 + leader % 3, cluster.open_connection(leader, Port::AnyKey));
+    let mut writes = (0..).map(|key| format!("SET {key} {}", "v".repeat(100_000)));
+    let mut write = |cluster: &mut Cluster, count| {
+        for command in writes.by_ref().take(count) {
+            assert_eq!(cluster.send_command(&connection, &command), "OK");
+        }
+    };
+    write(&mut cluster, 60);
+    cluster.isolate(follower);
+    assert_eq!(cluster.send_once(follower, "CONFIG SET maxmemory 3mb"), "OK");
+    write(&mut cluster, 60);
+    cluster.wait(4 * SECOND);
+    cluster.heal();
+    // The leader evicts for a follower only after that has caught up.
+    let has_caught_up = (0..20).any(|_| {
+        write(&mut cluster, 30);
+        used_bytes(&mut cluster, leader) < 7 * MIB / 2
+    });
+    assert!(has_caught_up, "{Liveness} its snapshots never end");
 }
 
 #[test]
