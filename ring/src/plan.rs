@@ -83,6 +83,8 @@ pub struct Observed {
     /// True if some running members cannot rely on their link. Nothing is balanced then: a move or a reshape might need that
     /// link, and leaders avoid it regardless of the plan.
     pub has_broken_links: bool,
+    /// Pairs of running members of which the first does not reach the second.
+    pub unreachable: BTreeSet<(NodeId, NodeId)>,
     /// Members that are slow.
     pub slow: BTreeSet<NodeId>,
     /// Slow members that are not expected to recover soon.
@@ -97,8 +99,6 @@ pub struct Observed {
     pub overdue: BTreeSet<NodeId>,
     /// Partitions that have had a leader for `--replace-after`, and still [hold their writes](ClusterMap::holds_writes).
     pub held_for_long: BTreeSet<GroupId>,
-    /// Pairs of members that could not serve a partition together, in both orders.
-    pub divided: BTreeSet<(NodeId, NodeId)>,
     /// Leaving members whose time limit has almost expired.
     pub departing: BTreeSet<NodeId>,
     /// True if a member has joined or left within the last 30 s, so that more may follow.
@@ -168,7 +168,7 @@ fn plan_on_ring(
     let repair = None
         .or_else(|| databases::restart_creation(&load))
         .or_else(|| replica_count::restore_replicas(&load))
-        .or_else(|| replica_count::replace_overdue(&load))
+        .or_else(|| replica_count::replace_unreachable(&load))
         .or_else(|| held_writes::allow_writes(&load))
         .or_else(|| databases::open_database(&load))
         .or_else(|| replica_count::remove_surplus_replica(&load))

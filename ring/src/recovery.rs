@@ -123,7 +123,7 @@ enum Quorum {
     Present,
     /// It elects a leader, but too few of its disks work to commit, and so to add the voters that it needs.
     Stalled,
-    /// Its two voters answer, but have long elected no leader: they may not reach each other.
+    /// A bare majority of its voters answers, but has long elected no leader: they may not reach each other.
     Divided,
     /// The replicas that answered elect no leader.
     Missing,
@@ -417,14 +417,18 @@ impl<'a> Case<'a> {
         }
     }
 
-    /// The link between A and B is cut, and C reaches both. The time is only a hint: they retire, which is the proof. Without C,
-    /// no other placement would help.
+    /// The link between A and B is cut. C reaches both, but has no vote, or has lost it in a restart. The time is only a hint: A
+    /// and B retire, which is the proof. Without C, no other placement would help.
     fn is_divided(&self) -> bool {
+        let needs_all = |half: &BTreeMap<ReplicaId, NodeId>| {
+            let count = self.count(half, |it| self.can_retire(it));
+            count > 1 && !Share::Majority.is_reached(count - 1, half.len())
+        };
         self.map.versions.allows(Feature::RecoveryRecords)
             && self.group != GroupId::Controller
             && self.evidence.leaderless_for >= self.replace_after()
             && self.evidence.replicas.len() > 2
-            && self.running().any(|it| it.info.halves().iter().any(|half| half.len() == 2))
+            && self.running().any(|it| it.info.halves().iter().any(needs_all))
     }
 
     /// Returns true if a replica on these nodes can be elected by them: in its newest membership, committed or not, each

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_cluster::LinkFault;
 use scatterhoard_ring::{
     ClusterMap, Epoch, Feature, GroupId, LeaderReport, LeaderReports, MapChange, MemberState,
     NodeId, Observed, known_to_all, plan,
@@ -213,11 +214,13 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             .filter(|&it| it != core.shared.node && !is_connected(it))
             .collect();
         let alive = alive.clone();
+        let links = links::graph(core, &map);
         let observed = Observed {
             alive,
             known,
             disconnected,
-            has_broken_links: !links::graph(core, &map).is_complete(),
+            has_broken_links: !links.is_complete(),
+            unreachable: links.links_with(LinkFault::Broken).collect(),
             slow,
             slow_for_long,
             failed_disks: health::members_with_failed_disks(core),
@@ -226,7 +229,6 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             silent: &unseen.unseen_for(SILENT_AFTER) - &core.recovery.returning.lock(),
             overdue: unseen.unseen_for(replace_after(&map)),
             held_for_long: unseen.find_held_for_long(&map, &reports),
-            divided: core.recovery.divided.all(),
             has_changing_members: core.leader_reports.has_changing_members(),
             defers_reshapes: core.reshapes.are_deferred(),
         };
@@ -348,6 +350,7 @@ pub(crate) fn receive_reports(core: &ControlContext, request: ReportRequest) {
 
 #[cfg(test)]
 mod tests {
+    use scatterhoard_cluster::LinkFault;
     use scatterhoard_ring::{
         ClusterId, ClusterMap, ClusterSettings, Endpoints, Epoch, Generation, Member, MemberState,
     };

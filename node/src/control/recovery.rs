@@ -9,7 +9,6 @@ pub(crate) mod answer;
 pub(crate) mod ballot;
 pub(crate) mod collect;
 pub(crate) mod controller;
-mod divided;
 pub(crate) mod ended;
 mod explain;
 pub(crate) mod lost_majority;
@@ -78,7 +77,6 @@ pub(crate) struct Recovery {
     last_connected: Mutex<BTreeMap<NodeId, Instant>>,
     pub(crate) promise: ballot::PromiseState,
     pub(crate) positions: Arc<positions::Positions>,
-    pub(crate) divided: divided::DividedPairs,
     pub(crate) missing: without_map::MissingNodes,
     /// Another node has determined that this node should recover the controller.
     pub(crate) recovery_requested: Notify,
@@ -138,7 +136,6 @@ impl Recovery {
 pub(crate) async fn serve(core: Arc<ControlContext>) {
     lost_majority::check_flag(&core);
     core.shared.spawn(voters::serve(Arc::clone(&core)));
-    core.shared.spawn(divided::serve(Arc::clone(&core)));
     let mut leaderless = LeaderlessGroups::default();
     let mut last_collection: Option<Instant> = None;
     loop {
@@ -304,7 +301,6 @@ pub(super) async fn recover(core: &Arc<ControlContext>, lost: &BTreeMap<GroupId,
                 core.recovery.record_loss(group, collection.explain(&reason));
             }
             Decision::Retire { replicas, is_stalled } => {
-                core.recovery.divided.record(&collection.cluster_map, group);
                 retire::request(core, &collection, &replicas, is_stalled);
             }
             Decision::Recover(survivor) => {

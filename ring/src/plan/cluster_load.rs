@@ -110,18 +110,24 @@ impl<'a> ClusterLoad<'a> {
         // Clients wait for all replicas of a new database.
         let is_new =
             || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
-        let is_divided = |&(one, other): &(NodeId, NodeId)| {
-            one == node
-                && self
-                    .cluster_map
-                    .placement(group)
-                    .is_some_and(|it| it.replica_on(other).is_some())
-        };
         self.candidates.contains(&node)
-            && (group == GroupId::Controller || !self.observed.divided.iter().any(is_divided))
+            && !self.is_out_of_reach(group, node)
             && !self.observed.failed_disks.contains(&node)
             && !(self.observed.disconnected.contains(&node) && is_new())
             && self.has_memory(node, bytes)
+    }
+
+    /// Returns true if the leader of a partition could not send a copy to the node.
+    pub(super) fn is_out_of_reach(&self, group: GroupId, node: NodeId) -> bool {
+        let sender = || {
+            self.reported_leader(group).or_else(|| self.cluster_map.placement(group)?.leader_node())
+        };
+        group != GroupId::Controller
+            && self
+                .observed
+                .unreachable
+                .iter()
+                .any(|&(from, to)| to == node && Some(from) == sender())
     }
 
     pub(super) fn has_memory(&self, node: NodeId, bytes: u64) -> bool {

@@ -19,14 +19,17 @@ pub(super) fn restore_replicas(load: &ClusterLoad<'_>) -> Option<MapChange> {
     })
 }
 
-/// Moves the replicas of overdue members in the groups that work without them. Only the controller shrinks for that, from five
-/// voters to three.
-pub(super) fn replace_overdue(load: &ClusterLoad<'_>) -> Option<MapChange> {
-    let overdue = &load.observed.overdue;
+/// Moves the replicas of overdue members in the groups that work without them, and new replicas that their leader cannot reach.
+/// Only the controller shrinks for that, from five voters to three.
+pub(super) fn replace_unreachable(load: &ClusterLoad<'_>) -> Option<MapChange> {
     load.groups().find_map(|(group, placement)| {
-        placement.nodes().find(|node| overdue.contains(node)).and(load.report(group))?;
+        let is_lost = |node| {
+            load.observed.overdue.contains(&node)
+                || load.is_out_of_reach(group, node) && load.lacks_replica(group, node)
+        };
+        placement.nodes().find(|&node| is_lost(node)).and(load.report(group))?;
         let mut rest = placement.clone();
-        rest.replicas.retain(|it| !overdue.contains(&it.node));
+        rest.replicas.retain(|it| !is_lost(it.node));
         let nodes = restored_nodes(load, group, &rest);
         let helps = match group {
             GroupId::Controller => nodes.len() >= 3,

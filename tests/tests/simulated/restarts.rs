@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::{Durability, Invariant};
+use scatterhoard_ring::PersistenceMode::EverySecond;
 use scatterhoard_tests::sim::{Cluster, Outage, ProcessState, StateFault};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -120,6 +121,23 @@ fn two_replicas_without_a_link_continue_with_the_third_node() {
     });
     cluster.heal();
     cluster.wait_stable();
+}
+
+#[test]
+fn the_only_node_that_reaches_both_others_may_restart() {
+    for mode in [None, Some(EverySecond)] {
+        let builder = Cluster::builder(3).partitions(1);
+        let mut cluster =
+            with_key(mode.into_iter().fold(builder, |it, mode| it.persistence(mode)).build(71));
+        cluster.split(&[1], &[3]);
+        cluster.wait(6 * SECOND);
+        cluster.kill(2);
+        cluster.restart(2);
+        cluster.wait_until("n2 joins", |it| it.process_state(2) == ProcessState::Member);
+        assert_serves(&mut cluster, 2);
+        cluster.heal();
+        cluster.wait_stable();
+    }
 }
 
 #[test]

@@ -26,6 +26,18 @@ fn any_node_may_die_after_the_first_write_that_follows_a_start() {
 }
 
 #[test]
+fn second_copies_avoid_a_link_that_is_cut_at_a_start() {
+    let cluster = builder(3, EverySecond).replicas(2).partitions(6).build(seed());
+    let mut it = Scenario::with(cluster, EverySecond);
+    it.end(&ALL, Stop);
+    it.cluster.split(&[1], &[3]);
+    it.start(&ALL);
+    it.cluster.wait_until("all partitions accept writes", |it| it.is_node_ready(2));
+    it.cluster.heal();
+    it.verify();
+}
+
+#[test]
 fn most_folders_continue_after_a_power_cut_within_the_bound_of_the_mode() {
     for (count, mode, has_empty_disk) in
         [(3, EverySecond, false), (3, Snapshot, true), (5, EverySecond, false)]
