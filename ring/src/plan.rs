@@ -95,6 +95,8 @@ pub struct Observed {
     pub free_bytes: BTreeMap<NodeId, u64>,
     /// Members without any contact for some seconds, in which a restarted node would have joined.
     pub silent: BTreeSet<NodeId>,
+    /// Members that have been silent or had a failed disk for less than `--replace-after`.
+    pub faltering: BTreeSet<NodeId>,
     /// Members without any contact for `--replace-after`. They stay members while a group waits for them.
     pub overdue: BTreeSet<NodeId>,
     /// Partitions that have had a leader for `--replace-after`, and still [hold their writes](ClusterMap::holds_writes).

@@ -215,6 +215,10 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             .collect();
         let alive = alive.clone();
         let links = links::graph(core, &map);
+        let failed_disks = health::members_with_failed_disks(core);
+        let silent = &unseen.unseen_for(SILENT_AFTER) - &core.recovery.returning.lock();
+        let unable = &failed_disks | &silent;
+        let held = reports.keys().copied().filter(|&group| map.holds_writes(group)).collect();
         let observed = Observed {
             alive,
             known,
@@ -223,12 +227,13 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             unreachable: links.links_with(LinkFault::Broken).collect(),
             slow,
             slow_for_long,
-            failed_disks: health::members_with_failed_disks(core),
+            failed_disks,
             free_bytes,
             departing,
-            silent: &unseen.unseen_for(SILENT_AFTER) - &core.recovery.returning.lock(),
+            silent,
+            faltering: &unable - &lasting(&mut unseen.unable_since, &unable, replace_after(&map)),
             overdue: unseen.unseen_for(replace_after(&map)),
-            held_for_long: unseen.find_held_for_long(&map, &reports),
+            held_for_long: lasting(&mut unseen.held_since, &held, replace_after(&map)),
             has_changing_members: core.leader_reports.has_changing_members(),
             defers_reshapes: core.reshapes.are_deferred(),
         };
@@ -246,6 +251,17 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
 
 fn replace_after(map: &ClusterMap) -> Duration {
     Duration::from_millis(map.settings.replace_after_ms.into())
+}
+
+/// The current items that were also in all calls of the last `time`. `since` is kept between the calls.
+fn lasting<T: Copy + Ord>(
+    since: &mut BTreeMap<T, Instant>,
+    current: &BTreeSet<T>,
+    time: Duration,
+) -> BTreeSet<T> {
+    since.retain(|it, _| current.contains(it));
+    let is_old = |it: &T| since.entry(*it).or_insert_with(Instant::now).elapsed() >= time;
+    current.iter().copied().filter(is_old).collect()
 }
 
 fn removal(core: &ControlContext, map: &ClusterMap, node: NodeId) -> MapChange {
@@ -273,26 +289,13 @@ struct UnseenMembers {
     unseen_since: BTreeMap<NodeId, Instant>,
     /// The time since when each recovered partition with a leader has waited for members.
     held_since: BTreeMap<GroupId, Instant>,
+    /// The time since when each member has been unable to take a copy.
+    unable_since: BTreeMap<NodeId, Instant>,
 }
 
 impl UnseenMembers {
     fn unseen_for(&self, time: Duration) -> BTreeSet<NodeId> {
         self.unseen_since.iter().filter(|it| it.1.elapsed() >= time).map(|it| *it.0).collect()
-    }
-
-    fn find_held_for_long(
-        &mut self,
-        map: &ClusterMap,
-        reports: &LeaderReports,
-    ) -> BTreeSet<GroupId> {
-        let since = |group| self.held_since.get(&group).copied().unwrap_or_else(Instant::now);
-        let held = reports.keys().filter(|&&group| map.holds_writes(group));
-        self.held_since = held.map(|&group| (group, since(group))).collect();
-        self.held_since
-            .iter()
-            .filter(|it| it.1.elapsed() >= replace_after(map))
-            .map(|it| *it.0)
-            .collect()
     }
 
     /// A member that has been unresponsive for the time in the cluster settings.

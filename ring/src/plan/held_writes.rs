@@ -22,9 +22,17 @@ pub(super) fn allow_writes(load: &ClusterLoad<'_>) -> Option<MapChange> {
             load.report(group).is_some() && voters_count(load, group) >= needed
         };
         let generation = map.generation(group)?;
-        (!map.holds_writes(group) || is_safe(group) && is_safe(GroupId::Controller))
+        let is_due = is_safe(group) && is_safe(GroupId::Controller) && !expects_copy(load, group);
+        (!map.holds_writes(group) || is_due)
             .then_some(MapChange::AllowWrites { partition, generation })
     })
+}
+
+/// Returns true if there is only one copy, and another member may soon take one. A slow sync must not end the pause.
+fn expects_copy(load: &ClusterLoad<'_>, group: GroupId) -> bool {
+    let leader = load.reported_leader(group);
+    load.report(group).is_some_and(|it| it.voters.len() < KEEPING_COUNT)
+        && load.observed.faltering.iter().any(|&it| load.is_active(it) && Some(it) != leader)
 }
 
 fn is_able(load: &ClusterLoad<'_>, node: NodeId) -> bool {

@@ -2,7 +2,7 @@
 
 use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_tests::sim::DiskFault::Stalled;
+use scatterhoard_tests::sim::DiskFault::{NewPartitionFiles, Stalled};
 use scatterhoard_tests::sim::Outage::{Kill, PowerCut, Stop};
 use scatterhoard_tests::sim::{Cluster, Port, SimDisk};
 
@@ -23,6 +23,20 @@ fn any_node_may_die_after_the_first_write_that_follows_a_start() {
     cluster.crash(leader);
     cluster.wait_until("the others serve", |it| it.set("second", "v").is_acked());
     assert_eq!(cluster.get("first").as_deref(), Some("kept"));
+}
+
+#[test]
+fn a_short_fault_of_the_other_disks_does_not_let_the_sender_acknowledge_alone() {
+    let mut cluster =
+        builder(2, EverySecond).partitions(1).replace_after(20 * SECOND).build(seed());
+    cluster.set("k", "v").acked();
+    cluster.end_processes(&[1, 2], Stop);
+    cluster.disk(2).fail(NewPartitionFiles);
+    [1, 2].into_iter().for_each(|node| cluster.restart(node));
+    cluster.wait(12 * SECOND);
+    assert_eq!(cluster.get("k").as_deref(), Some("v"));
+    assert!(!cluster.set("k", "w").is_acked(), "{Durability} it has one copy");
+    cluster.wait_until("a lasting fault is not waited for", |it| it.set("k", "w").is_acked());
 }
 
 #[test]
