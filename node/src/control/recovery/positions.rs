@@ -145,15 +145,13 @@ async fn write_changes(
     dir: Arc<dyn StateDir>,
     name: String,
 ) {
-    let (path, mut is_first) = (dir.path(&name), true);
+    let path = dir.path(&name);
+    // The inherited file stays until this process has something to note.
+    let _is_open = own.clone().changed().await;
+    if !clear(&positions, dir.remove(&name)).await {
+        return warn!(path = %path.display(), "{UNWRITABLE}");
+    }
     while own.changed().await.is_ok() {
-        // A process that could not delete its file must not begin one.
-        if std::mem::take(&mut is_first)
-            && !matches!(timeout(TIMEOUT, dir.remove(&name)).await, Ok(Ok(())))
-        {
-            positions.file.send_replace(FileState::Untouched);
-            break;
-        }
         let (count, content) = own.borrow_and_update().clone();
         let text = serde_json::to_string(&content).expect("numbers and lists are valid JSON");
         while let Err(error) = dir.write(&name, text.clone()).await {
@@ -166,5 +164,35 @@ async fn write_changes(
         }
         positions.file.send_replace(FileState::Written(count));
     }
-    warn!(path = %path.display(), "{UNWRITABLE}");
+}
+
+/// Returns true if the inherited file was deleted in time. Otherwise the process acknowledges without a file, and must not begin one.
+async fn clear(positions: &Positions, mut removal: BoxFuture<'_, std::io::Result<()>>) -> bool {
+    let result = timeout(TIMEOUT, &mut removal).await;
+    if matches!(result, Ok(Ok(()))) {
+        return true;
+    }
+    positions.file.send_replace(FileState::Untouched);
+    if result.is_err() && removal.await.is_ok() {
+        positions.file.send_replace(FileState::Deleted);
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn inherited_positions_count_after_a_slow_deletion_but_not_after_a_failed_one() {
+        for result in [Ok(()), Err(std::io::ErrorKind::ReadOnlyFilesystem)] {
+            let positions = Positions::default();
+            positions.inherited.set(LastPositions::default()).unwrap();
+            let removal = tokio::time::sleep(2 * TIMEOUT).map(|()| Ok(result?));
+            assert!(!clear(&positions, removal.boxed()).await);
+            assert_eq!(positions.inherited().is_some(), result.is_ok());
+        }
+    }
 }
