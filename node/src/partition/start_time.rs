@@ -14,6 +14,10 @@ pub(crate) const AHEAD_MS_MAX: u64 = 10_000;
 /// Tokens that are ahead by less are overtaken by the time during a recovery.
 const TOKENS_AHEAD_MS_MAX: u64 = 1000;
 
+/// The age of the saved time ceiling on the slowest disk that takes writes: several syncs of 30 s. All nodes must add the same
+/// margin, so earlier cluster versions keep a smaller one.
+const CEILING_LAG_MS_MAX: u64 = 600_000;
+
 /// Items that are examined in one turn of the event loop.
 const EXPIRY_ITEMS_COUNT: usize = 4096;
 
@@ -31,8 +35,10 @@ pub(super) async fn correct(
     let ceiling = UnixMillis::new(map.persistence.time_ms_min);
     // The map keeps a ceiling that an earlier recovery has passed.
     let latest = if ceiling > tokens { ceiling.max(stamp) } else { stamp };
+    let lag_ms =
+        if map.versions.allows(Feature::DiskLoad) { CEILING_LAG_MS_MAX } else { AHEAD_MS_MAX };
     // Each lost generation may have begun with the same data, and added a margin.
-    let margin_ms = (u64::from(lost_count) + 1) * AHEAD_MS_MAX;
+    let margin_ms = (u64::from(lost_count) + 1) * lag_ms;
     let are_tokens_ahead =
         tokens > stamp.plus(TOKENS_AHEAD_MS_MAX) || lost_count > 0 && latest.plus(margin_ms) > now;
     // Earlier releases would not advance the tokens.

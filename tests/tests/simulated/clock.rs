@@ -203,6 +203,23 @@ fn a_crash_between_a_step_forward_and_back_repeats_no_token() {
     }
 }
 
+#[test]
+fn a_slow_disk_between_a_step_forward_and_back_repeats_no_token() {
+    let token = |it: &mut Cluster| it.send_once(1, "HOARD.SET k v VERSION").parse::<u64>().unwrap();
+    let mut cluster = Cluster::builder(1).persistence(EverySecond).build(37);
+    cluster.clock(1).jump(HOUR, false);
+    cluster.wait(3 * SECOND);
+    cluster.disk(1).fail(DiskFault::Stalled);
+    cluster.wait(25 * SECOND);
+    let before = token(&mut cluster);
+    cluster.crash(1);
+    cluster.disk(1).repair();
+    cluster.clock(1).jump(HOUR, true);
+    cluster.restart(1);
+    cluster.wait_stable();
+    assert!(token(&mut cluster) > before, "{Durability}");
+}
+
 /// Checks that deadlines deviate by no more than rounding to milliseconds and the latency of a message.
 fn assert_exact(cluster: &mut Cluster) {
     let leader = cluster.leader_of("k");
