@@ -73,7 +73,8 @@ impl BackPressure {
     }
 
     pub(super) fn own_lag(&self) -> Duration {
-        self.unsynced.map(|it| it.since.elapsed()).unwrap_or_default()
+        let age = |it: Mark| self.standstills.running_time(it.since, Instant::now());
+        self.unsynced.map(age).unwrap_or_default()
     }
 
     fn record_own_file(&mut self, synced: Option<LogPosition>, unlogged: Option<Mark>) {
