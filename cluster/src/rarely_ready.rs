@@ -22,18 +22,10 @@ impl<F: Future + Unpin> RarelyReady<F> {
     pub fn new(future: F) -> Self {
         Self { future, relay: None }
     }
-}
 
-impl<F: Future + Unpin> Future for RarelyReady<F> {
-    type Output = F::Output;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let Self { future, relay } = self.get_mut();
-        let is_waiting =
-            |it: &Relay| !it.is_woken.load(Ordering::Acquire) && it.task.will_wake(cx.waker());
-        if relay.as_deref().is_some_and(is_waiting) {
-            return Poll::Pending;
-        }
+    #[cold]
+    fn poll_future(&mut self, cx: &Context<'_>) -> Poll<F::Output> {
+        let Self { future, relay } = self;
         let new = Relay { is_woken: AtomicBool::new(false), task: cx.waker().clone() };
         let waker = Arc::clone(relay.insert(Arc::new(new))).into();
         let result = Pin::new(future).poll(&mut Context::from_waker(&waker));
@@ -41,6 +33,20 @@ impl<F: Future + Unpin> Future for RarelyReady<F> {
             *relay = None;
         }
         result
+    }
+}
+
+impl<F: Future + Unpin> Future for RarelyReady<F> {
+    type Output = F::Output;
+
+    #[inline]
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let is_waiting =
+            |it: &Relay| !it.is_woken.load(Ordering::Acquire) && it.task.will_wake(cx.waker());
+        if self.relay.as_deref().is_some_and(is_waiting) {
+            return Poll::Pending;
+        }
+        self.get_mut().poll_future(cx)
     }
 }
 

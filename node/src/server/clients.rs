@@ -434,7 +434,8 @@ impl Client {
     }
 
     fn age_ms(&self, now: Instant) -> u64 {
-        u64::try_from(now.saturating_duration_since(self.connected).as_millis()).unwrap_or(u64::MAX)
+        let age = now.saturating_duration_since(self.connected);
+        1000 * age.as_secs() + u64::from(age.subsec_millis())
     }
 
     /// Records the current command, by its number from [`Stats::number`].

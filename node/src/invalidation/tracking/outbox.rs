@@ -178,10 +178,15 @@ impl Outbox {
     }
 
     /// Appends all pending push messages to `out`. Costs one atomic load if there are none.
+    #[inline]
     pub(crate) fn drain(&self, protocol: Protocol, out: &mut Vec<u8>) {
-        if !self.has_any.load(Ordering::Acquire) {
-            return;
+        if self.has_any.load(Ordering::Acquire) {
+            self.drain_pending(protocol, out);
         }
+    }
+
+    #[inline(never)]
+    fn drain_pending(&self, protocol: Protocol, out: &mut Vec<u8>) {
         self.release_redirected();
         let pending = {
             let mut pending = self.pending.lock();

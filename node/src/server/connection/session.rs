@@ -140,7 +140,12 @@ impl Session {
             input.buffer.drain(..consumed);
             match stop {
                 Stop::Incomplete { needed_bytes } => {
-                    self.flush_until(Until::MayExecute).await?;
+                    if self.has_messages() {
+                        self.flush_until(Until::MayExecute).await?;
+                    } else {
+                        self.put_pushes();
+                        self.write_out(Until::MayExecute).await?;
+                    }
                     if let Err(error) = self.make_room(&mut input, needed_bytes).await {
                         self.put_fatal(&error);
                         return Ok(End::Refused);

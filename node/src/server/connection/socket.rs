@@ -93,18 +93,21 @@ impl ClientSocket {
     }
 
     /// Appends the next requests, and returns their size: 0 at the end. Allocates nothing while it waits. Cancel safe.
-    pub(super) async fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
-        if self.has_queued() {
-            self.read_queued(buffer)
-        } else if self.transfer.has_ended {
-            Ok(0)
-        } else if buffer.capacity() - buffer.len() >= READ_BYTES {
-            self.transfer.stream.read_buf(buffer).await
-        } else {
-            poll_fn(|cx| poll_append(cx, &mut self.transfer.stream, buffer)).await
-        }
+    pub(super) fn read(&mut self, buffer: &mut Vec<u8>) -> impl Future<Output = io::Result<usize>> {
+        poll_fn(move |cx| {
+            if self.has_queued() {
+                Poll::Ready(self.read_queued(buffer))
+            } else if self.transfer.has_ended {
+                Poll::Ready(Ok(0))
+            } else if buffer.capacity() - buffer.len() >= READ_BYTES {
+                pin!(self.transfer.stream.read_buf(buffer)).poll(cx)
+            } else {
+                poll_append(cx, &mut self.transfer.stream, buffer)
+            }
+        })
     }
 
+    #[cold]
     fn read_queued(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         Ok(self.queues.update(|queues| {
             let count = queues.requests.front().len().min(READ_BYTES);

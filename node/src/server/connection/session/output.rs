@@ -13,6 +13,12 @@ impl Session {
         self.control.client().outbox.drain(self.control.protocol(), &mut self.out);
     }
 
+    /// Returns true if pub/sub has work for the next flush.
+    pub(super) fn has_messages(&self) -> bool {
+        self.control.must_sync_subscriptions()
+            || self.control.client().subscriber.queued_bytes() > 0
+    }
+
     /// Sends the replies and the pending pushes.
     pub(super) fn flush(&mut self) -> impl Future<Output = io::Result<()>> {
         self.flush_until(Until::Sent)
