@@ -36,7 +36,7 @@ use super::application::{App, AppHost};
 use super::client::{Client, CommandResult, Port};
 use super::clock::set_elapsed;
 use super::firewall::Traffic;
-use super::host::{Host, PEER, ProcessState};
+use super::host::{Host, ProcessState};
 use super::invariants::{Coverage, Invariants, ProcessId};
 use super::links::Links;
 use super::process::{self, Process};
@@ -323,7 +323,7 @@ impl Cluster {
     pub fn join_as(&mut self, name: Option<&str>) -> usize {
         let node = self.hosts.len() + 1;
         self.record_event(format!("n{node} joins"));
-        let join = self.hosts.iter().map(|host| format!("{}:{PEER}", host.ip)).collect();
+        let join = self.hosts.iter().map(|host| host.peer().to_string()).collect();
         self.config.name = name.map(str::to_owned);
         self.add_host(node, join);
         self.config.name = None;
@@ -333,7 +333,7 @@ impl Cluster {
     /// Gives each node the addresses of all others, effective from its next start, as when an operator
     /// changes the configuration.
     pub fn update_join_lists(&mut self) {
-        let all: Vec<_> = self.hosts.iter().map(|it| format!("{}:{PEER}", it.ip)).collect();
+        let all: Vec<_> = self.hosts.iter().map(|it| it.peer().to_string()).collect();
         self.hosts.iter().for_each(|host| host.set_join(all.clone()));
     }
 

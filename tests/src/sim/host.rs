@@ -122,6 +122,11 @@ impl Host {
         self.process_state.lock().clone()
     }
 
+    /// The peer address of the next process.
+    pub(super) fn peer(&self) -> SocketAddr {
+        self.config.borrow().peer
+    }
+
     pub(super) fn set_join(&self, join: Vec<String>) {
         self.config.borrow_mut().join = join;
     }

@@ -152,6 +152,9 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     run.start_outage_clients();
     run.inject_faults();
     transactions.iter().for_each(|workload| run.hold_proposers(workload));
+    if run.plan.has_new_addresses {
+        run.change_addresses();
+    }
     run.plan.broken_links.into_iter().for_each(|fault| run.break_links(fault));
     run.shared.phase.set(Phase::Stopped);
     for client in &running {

@@ -54,6 +54,13 @@ impl Cluster {
         new
     }
 
+    /// Gives the next process of a node another peer address, and all nodes the new list. Clients still find it.
+    pub fn change_peer_address(&mut self, node: usize) {
+        self.record_event(format!("n{node} gets a new peer address"));
+        self.host(node).configure(|config| config.peer.set_port(config.peer.port() + 1));
+        self.update_join_lists();
+    }
+
     /// Gives the next processes of two hosts each other's names and disks.
     pub fn swap_names_and_disks(&mut self, one: usize, other: usize) {
         let [first, second] = [one, other].map(|it| (self.host(it).name.clone(), self.disk(it)));
@@ -74,7 +81,7 @@ impl Cluster {
 
     /// Sets the join addresses of a node's next process.
     pub fn set_join_list(&mut self, node: usize, others: &[usize]) {
-        let address = |other: &usize| format!("{}:{}", self.ip_of(*other), super::PEER);
+        let address = |other: &usize| self.host(*other).peer().to_string();
         self.host(node).set_join(others.iter().map(address).collect());
     }
 

@@ -59,7 +59,7 @@ impl RandomRun {
         self.await_recovery();
     }
 
-    fn hand_over(&mut self, node: usize) {
+    pub(super) fn hand_over(&mut self, node: usize) {
         if self.cluster.nodes_count() == 1 {
             self.join();
             self.settle();

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use rand::RngExt;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 use scatterhoard_check::history::Action;
 use scatterhoard_ring::PersistenceMode::{self, Always};
 
@@ -112,6 +112,7 @@ impl RandomRun {
         match mode {
             Some(mode) => self.make_history_durable(mode),
             None if next == Nothing => {}
+            None if outage == Outage::Stop => self.restore_replicas(),
             None => {
                 self.restore_replicas();
                 self.pause_clients();
@@ -167,6 +168,7 @@ impl RandomRun {
 
         if situation.exception().is_none() {
             self.write_through(healthy, version);
+            self.check_ready_nodes();
             self.cluster.count(&format!("served with {lasting:?} and {next:?}"));
         } else {
             self.wait_random(10_000);
@@ -212,6 +214,47 @@ impl RandomRun {
                 cluster.send_once(node, "SELECT 5\nSET new 1") == "OK\nOK"
             });
         }
+    }
+
+    fn check_ready_nodes(&mut self) {
+        self.cluster.wait_until("each node that is ready accepts writes", |cluster| {
+            cluster.nodes().into_iter().all(|node| {
+                let write = |key| Action::set(format!("{{{key}}} lasting"), "ready".to_owned());
+                cluster.process_state(node) != ProcessState::Member
+                    || !cluster.is_node_ready(node)
+                    || KEYS
+                        .into_iter()
+                        .all(|key| cluster.execute_on(node, Port::AnyKey, write(key)).is_acked())
+            })
+        });
+    }
+
+    /// Stops all nodes cleanly, and starts some or all of them at new addresses. Without folders, or in an earlier cluster
+    /// version, one node leaves, and joins at a new address. No write may be lost.
+    pub(super) fn change_addresses(&mut self) {
+        self.restore_replicas();
+        self.settle();
+        let first = self.random_node();
+        let mut nodes = vec![first];
+        if self.plan.persistence().is_some() && self.cluster.versions(first).1 >= 4 {
+            nodes = self.cluster.nodes();
+            self.cluster.end_processes(&nodes, Outage::Stop);
+            self.cluster.count("starts at new addresses");
+        } else {
+            self.hand_over(first);
+        }
+        for &node in &nodes {
+            if node == first || self.rng.random_ratio(3, 4) {
+                self.cluster.change_peer_address(node);
+            }
+        }
+        nodes.shuffle(&mut self.rng);
+        for node in nodes {
+            self.wait_random(2000);
+            self.cluster.restart(node);
+        }
+        self.faults_ended_at = self.cluster.elapsed();
+        self.await_recovery();
     }
 
     /// Lets the cluster replace a dead node. As soon as it is ready, the others crash, and again during their recovery.

@@ -47,6 +47,7 @@ pub(super) struct Plan {
     pub(super) broken_links: Option<BrokenLinks>,
     /// If true, each fault is followed by an outage or faults of disks, and the run ends with a lasting fault.
     pub(super) has_outages: bool,
+    pub(super) has_new_addresses: bool,
     /// If true, the number of partitions changes during all faults.
     pub(super) has_reshapes: bool,
     /// A step of a reshape at which processes are suspended, instead of the schedule's failpoint.
@@ -89,6 +90,7 @@ impl Plan {
             schedule,
             broken_links: settings.draw("links", &BrokenLinks::CHOICES),
             has_outages,
+            has_new_addresses: settings.one_in("new-addresses", 6),
             has_reshapes: settings.one_in("reshapes", 3),
             reshape_pause_point: points.get(rng.random_range(0..6)).copied(),
             has_replica_changes: settings
