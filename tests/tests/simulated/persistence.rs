@@ -77,6 +77,10 @@ impl Scenario {
     }
 
     fn make_durable(&mut self) {
+        self.make_durable_on(&self.cluster.nodes());
+    }
+
+    fn make_durable_on(&mut self, nodes: &[usize]) {
         self.appenders.wait_for_progress(&mut self.cluster);
         let start = self.cluster.elapsed();
         match self.mode {
@@ -84,7 +88,7 @@ impl Scenario {
             Snapshot => {
                 // Followers apply the last writes meanwhile.
                 self.cluster.wait(SECOND / 2);
-                self.cluster.save_all();
+                self.cluster.save_on(nodes);
                 self.saved_at = start;
             }
             _ => {}

@@ -208,7 +208,12 @@ impl Cluster {
 
     /// Sends `SAVE` to all members, until each has succeeded.
     pub fn save_all(&mut self) {
-        for (node, _) in self.statuses() {
+        self.save_on(&self.nodes());
+    }
+
+    /// The same for the members among these nodes.
+    pub fn save_on(&mut self, nodes: &[usize]) {
+        for (node, _) in self.statuses().into_iter().filter(|it| nodes.contains(&it.0)) {
             self.wait_until("a save succeeds", |cluster| {
                 let connection = cluster.open_connection(node, Port::Cluster);
                 let reply = cluster.send_command(&connection, "SAVE");

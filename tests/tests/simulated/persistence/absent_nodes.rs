@@ -165,7 +165,21 @@ fn cleanly_stopped_folders_start_at_new_addresses_as_a_cluster_that_the_original
 fn a_start_at_new_addresses_waits_for_all_of_the_join_list() {
     let mut it = Scenario::new(3, EverySecond);
     it.end(&ALL, Stop);
-    let new = ALL.map(|node| it.cluster.move_to_new_host(node));
-    new.iter().for_each(|&node| it.cluster.set_join_list(node, &[&new[..], &[1]].concat()));
-    it.assert_waits(new[0], "since its folder is at another address");
+    let absent = it.cluster.join();
+    it.cluster.kill(absent);
+    ALL.into_iter().for_each(|node| it.cluster.change_peer_address(node));
+    it.start(&ALL);
+    it.assert_waits(1, "since its folder is at another address");
+}
+
+#[test]
+fn a_clean_stop_counts_for_new_addresses_only_until_the_next_start() {
+    let mut it = Scenario::new(3, EverySecond);
+    it.end(&ALL, Stop);
+    it.start(&ALL);
+    it.verify();
+    it.end(&ALL, Kill);
+    ALL.into_iter().for_each(|node| it.cluster.change_peer_address(node));
+    it.start(&ALL);
+    it.assert_waits(1, "since its folder is at another address");
 }

@@ -102,7 +102,7 @@ fn a_majority_returns_with_the_writes_that_the_survivor_lacks() {
         for (survivor, outage) in ALL.into_iter().zip(OUTAGES) {
             let others = Vec::from_iter(ALL.into_iter().filter(|&node| node != survivor));
             it.cluster.isolate(survivor);
-            it.make_durable();
+            it.make_durable_on(&others);
             it.end(&others, outage);
             it.cluster.heal();
             it.start(&others);
