@@ -245,6 +245,12 @@ impl DiscoveryRound {
         .collect()
     }
 
+    /// The member of a cluster that follows an address, in a cycle through all that answered.
+    pub(crate) fn member_after(&self, cluster: ClusterId, addr: SocketAddr) -> Option<SocketAddr> {
+        self.with_result(|it| it == DiscoverResult::Member(cluster))
+            .min_by_key(|&it| (it <= addr, it))
+    }
+
     /// Addresses that answered.
     pub(crate) fn answered(&self) -> BTreeSet<SocketAddr> {
         self.with_result(|answer| {

@@ -72,6 +72,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
     let remembered = remembered_members(core).await;
     let names = remembered.as_ref().map(|it| it.names.clone()).unwrap_or_default();
     let mut discovery = Discovery::new(remembered);
+    let mut asked = None;
     loop {
         if core.shared.shutdown.is_cancelled() {
             return Err(StartError::Stopped);
@@ -94,7 +95,10 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
             // This node is now a candidate. It contacts all others again, because they may be candidates,
             // too.
             BootstrapStep::Create => continue,
-            BootstrapStep::Join(cluster, addr) => {
+            BootstrapStep::Join(cluster, first) => {
+                // One member may never reach the controller's leader.
+                let addr = asked.and_then(|it| round.member_after(cluster, it)).unwrap_or(first);
+                asked = Some(addr);
                 core.bootstrap.withdraw();
                 discovery.gossip = None;
                 if core.bootstrap.has_agreed() {
