@@ -77,7 +77,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
                 if is_skewed && !is_skew_logged {
                     warn!(
                         median_ms,
-                        "this node's wall clock is wrong; using the median of the members' clocks"
+                        "this node's wall clock is wrong; using the time of the cluster"
                     );
                 }
                 is_skew_logged = is_skewed;
