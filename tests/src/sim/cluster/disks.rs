@@ -76,7 +76,7 @@ impl Cluster {
     /// The response.
     pub fn request_leave_by_http(&mut self, node: usize) -> Result<(), String> {
         let request = self.request(node, "/api/leave".to_owned());
-        self.wait_task(&request)
+        self.wait_task(&request).inspect(|()| self.host(node).is_leaving.set(true))
     }
 
     /// Sets the join addresses of a node's next process.

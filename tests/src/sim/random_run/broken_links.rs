@@ -1,9 +1,10 @@
-//! Progress with a lasting fault of the network, while all nodes run.
+//! Progress with a lasting fault of the network, also after the restart of one node.
 //!
 //! If the nodes of a majority of a partition's replicas reach each other, it serves; and a node that says it is ready serves
-//! all such partitions. There are two exceptions:
+//! all such partitions. There are three exceptions:
 //!
 //! - If no node serves all of them, the nodes stay ready, so that a load balancer keeps some.
+//! - A node to which nobody can connect gets no entries, and cannot be asked for its own. It counts as absent if another crashes.
 //! - Before the cluster version has reports about links, only the first rule holds.
 
 use std::collections::BTreeSet;
@@ -58,16 +59,32 @@ impl RandomRun {
         let (_, version) = self.cluster.versions(node);
         let has_reports = version >= Feature::Links.version().number().into();
         let separated = self.begin_link_fault(fault, node);
+        self.check_links(node, &separated, has_reports);
+        self.cluster.count(&format!("served with broken links: {fault:?}"));
+        if has_reports && self.cluster.tolerates_one_loss() {
+            let restarted = self.random_node();
+            self.cluster.kill(restarted);
+            self.cluster.restart(restarted);
+            if fault == BrokenLinks::Inbound && restarted != node {
+                self.wait_random(10_000);
+                self.cluster.count("lasting faults that may wait");
+            } else {
+                self.check_links(node, &separated, has_reports);
+                self.cluster.count("served with broken links after a restart");
+            }
+        }
+        self.repair_all();
+    }
+
+    fn check_links(&mut self, node: usize, separated: &[usize], has_reports: bool) {
         self.cluster.wait(DETECTION_TIME);
         self.wait_random(4000);
         self.cluster.wait_until("connected majorities and ready nodes serve", |cluster| {
             restart_exited(cluster);
             let mut keys = KEYS.to_vec();
-            keys.retain(|key| has_connected_majority(cluster, key, node, &separated));
+            keys.retain(|key| has_connected_majority(cluster, key, node, separated));
             is_served(cluster, &keys, has_reports)
         });
-        self.cluster.count(&format!("served with broken links: {fault:?}"));
-        self.repair_all();
     }
 
     /// Returns the nodes that no longer have connections both to and from `node`.

@@ -121,7 +121,11 @@ impl RandomRun {
                 None
             }
             1 | 2 if may_leave && self.cluster.process_state(node) == ProcessState::Member => {
-                self.cluster.leave(node);
+                match self.plan.persistence() {
+                    Some(_) => self.cluster.leave(node),
+                    // It may be left with the only copy, which a signal would end at `--leave-timeout`.
+                    None => drop(self.cluster.request_leave_by_http(node)),
+                }
                 changes.push("a leave");
                 Some(node)
             }
