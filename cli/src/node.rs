@@ -2,7 +2,6 @@
 
 mod fd_limit;
 mod log;
-mod redis_files;
 mod start_message;
 mod supervisor;
 mod takeover;
@@ -17,6 +16,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use scatterhoard_node::settings::Config;
+use scatterhoard_node::storage::FoundFiles;
 use scatterhoard_node::{Environment, Node, Secret, StartError, StateDir, SystemStateDir};
 use signal_hook::consts::SIGHUP;
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -24,7 +24,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
 use self::log::Log;
-use self::redis_files::RedisFiles;
 use self::supervisor::{PidFile, Systemd};
 use crate::args::NodeArgs;
 use crate::config::settings::Settings;
@@ -53,7 +52,7 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
 fn run_with_log(mut settings: Settings, log: &Log) -> anyhow::Result<ExitCode> {
     settings.notices.iter().for_each(|notice| warn!("{notice}"));
     settings.config = fd_limit::apply_fd_limit(settings.config)?;
-    let (files, threads) = (RedisFiles::examine(&mut settings)?, settings.threads);
+    let (files, threads) = (takeover::examine(&mut settings)?, settings.threads);
     let runtime = runtime().context("cannot start the runtime")?;
     let others = (1..threads).map(start_thread).collect::<Result<_, _>>();
     let others = others.with_context(|| format!("cannot start {threads} threads"))?;
@@ -80,7 +79,7 @@ fn start_thread(number: usize) -> std::io::Result<Handle> {
 
 async fn serve(
     settings: &Settings,
-    mut files: Option<RedisFiles>,
+    mut files: Option<FoundFiles>,
     log: &Log,
     others: Vec<Handle>,
 ) -> anyhow::Result<ExitCode> {
@@ -102,7 +101,7 @@ type Ending = ControlFlow<ExitCode, Config>;
 async fn run_node(
     settings: &Settings,
     config: Config,
-    files: Option<RedisFiles>,
+    files: Option<FoundFiles>,
     log: &Log,
     others: Vec<Handle>,
     stop: &mut Stop,
@@ -200,15 +199,10 @@ async fn serve_as_member(node: &Node, config: &Config, stop: &mut Stop) -> anyho
 }
 
 /// Joins or creates a cluster. A new one gets the keys of the files.
-async fn enter(node: &Node, files: Option<RedisFiles>, settings: &Settings) -> anyhow::Result<()> {
+async fn enter(node: &Node, files: Option<FoundFiles>, settings: &Settings) -> anyhow::Result<()> {
     node.join_or_create().await?;
     let Some(files) = files else { return Ok(()) };
-    if node.is_importing() {
-        let imported = takeover::run(node, &files, settings).await;
-        imported.with_context(|| format!("cannot import {}", files.path.display()))?;
-    }
-    files.record();
-    Ok(())
+    takeover::run(node, files, settings).await
 }
 
 /// Keeps systemd from ending a start that takes long. An import would begin again each time.

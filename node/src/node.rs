@@ -263,11 +263,11 @@ impl Node {
                 core.shared.tasks.spawn(persistence::serve(Arc::clone(&core.partitions)));
                 core.shared.tasks.spawn(copies::serve(Arc::clone(&core.partitions)));
                 core.shared.tasks.spawn(persistence_mode::serve(Arc::clone(&core.control)));
-                if core.shared.config.redis_paths.is_some() {
-                    core.shared.spawn(redis_files::serve(Arc::clone(core)));
-                }
             } else {
                 membership::join_or_create(&core.control).await?;
+            }
+            if core.shared.config.redis_paths.is_some() {
+                core.shared.spawn(redis_files::serve(Arc::clone(core)));
             }
             if core.shared.exclusive_name().is_none() {
                 core.shared.tasks.spawn(state_file::serve(Arc::clone(&core.control)));

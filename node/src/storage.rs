@@ -26,7 +26,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) use self::load::{Loader, Parts, loaded_bytes};
 pub use self::load::{read_store, verify};
 #[doc(hidden)]
-pub use self::redis_folder::RedisFolder;
+pub use self::redis_folder::FoundFiles;
 use self::status::Loading;
 use crate::config::RuntimeConfig;
 use crate::runtime_config::save_rules::SaveRules;

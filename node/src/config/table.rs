@@ -538,9 +538,12 @@ declare_settings! {
 
     // The place for new settings. Programs set them with `NodeOptions`.
     later {
-        /// With a `data_dir`: the files of Redis that saves write, too.
+        /// The files of Redis that saves write.
         #[doc(hidden)]
         redis_paths: Option<RedisPaths> = None,
+        /// Without a `data_dir`: the folder for the record of those files.
+        #[doc(hidden)]
+        redis_state_dir: Option<PathBuf> = None,
         /// Enables defragmentation, if the program has called [`Node::defragment_with`](crate::Node::defragment_with).
         #[doc(hidden)]
         active_defrag: bool = true => {

@@ -8,8 +8,10 @@ use scatterhoard_cluster::BoxStream;
 use super::Node;
 use crate::control::takeover;
 use crate::origin::Origin;
+use crate::server::commands::persistence::redis_files;
 use crate::server::connection::session;
 use crate::start_error::StartError;
+use crate::storage::FoundFiles;
 
 impl Node {
     /// After [`Self::join_or_create`]: returns true if this node has created a cluster for the keys of
@@ -40,6 +42,12 @@ impl Node {
         core.clients.remove(client.id);
         client.login.become_importer();
         core.shared.tasks.spawn(session::serve(Arc::clone(core), client, stream, None));
+    }
+
+    /// Records that the cluster continues from these files, or without them.
+    #[doc(hidden)]
+    pub fn record_files(&self, found: FoundFiles) -> BoxFuture<'_, ()> {
+        Box::pin(redis_files::record_start(&self.core, found))
     }
 
     /// Syncs the imported keys, and then admits clients and other nodes.

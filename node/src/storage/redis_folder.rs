@@ -1,35 +1,40 @@
-//! The dump and the append-only files in the `dir` of a redis.conf. All methods block.
+//! The owner of the dump and the append-only files in the `dir` of a redis.conf, and of their [record]. All methods block.
 //!
 //! A file that this node has not written is never overwritten or deleted: it is moved into a folder of originals. The
-//! data folder has the fingerprints of the node's own files, from before they get their names. So no crash makes them
+//! record has the fingerprints of the node's own files, from before they get their names. So no crash makes them
 //! look like those of Redis. A mark inside the file would be simpler, but a new node must import a copy: it is a backup.
 //!
 //! The first folder of originals is `redis-originals`. Later files of Redis go to `redis-originals-2`, and so on.
 
+mod decision;
 mod new_file;
+mod record;
+mod start;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
+use std::io::{self, ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 
 use tracing::info;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) use self::new_file::NewFile;
+pub(crate) use self::record::Role;
+use self::record::{Fingerprint, Record};
+pub use self::start::FoundFiles;
 use super::FileError;
 use crate::config::{Config, RedisPaths};
 
-/// In the data folder: a fingerprint on each line.
+/// In the data folder, or without one beside the state file.
 const RECORD_NAME: &str = "redis-files-written";
 
 /// In `dir`, with the same layout. Further ones have a number.
 const ORIGINALS_NAME: &str = "redis-originals";
 
-/// Bytes at each end of a file that are a part of its fingerprint. RDB begins with a time, and ends with a checksum.
-const SAMPLE_BYTES: u64 = 4096;
+/// Added to the names of the last files of this node if it cannot replace them.
+const OUTDATED_EXTENSION: &str = "outdated";
 
 /// The two forms in which Redis saves its keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,25 +47,38 @@ pub(crate) enum FileKind {
 /// Files that belong together, relative to `dir`. Without the first one, no server reads the others.
 type Group = Vec<PathBuf>;
 
-/// The `dir` of a node with a redis.conf and a data folder.
-pub struct RedisFolder {
+/// The `dir` of a node with a redis.conf.
+pub(crate) struct RedisFolder {
     paths: RedisPaths,
-    data_dir: PathBuf,
+    data_dir: Option<PathBuf>,
+    state_dir: Option<PathBuf>,
+    /// Distinguishes the nodes that share a `state_dir`.
+    port: u16,
 }
 
 impl RedisFolder {
-    /// `None`: a node with these settings writes no files of Redis.
-    #[must_use]
-    pub fn of(config: &Config) -> Option<Self> {
-        Some(Self { paths: config.redis_paths.clone()?, data_dir: config.data_dir.clone()? })
+    /// `None` without a redis.conf.
+    pub(crate) fn of(config: &Config) -> Option<Self> {
+        Some(Self {
+            paths: config.redis_paths.clone()?,
+            data_dir: config.data_dir.clone(),
+            state_dir: config.redis_state_dir.clone(),
+            port: config.any_key.port(),
+        })
     }
 
-    /// Returns true if the data folder proves that its node has written this dump, or the files of this manifest.
-    #[must_use]
-    pub fn has_written(&self, path: &Path) -> bool {
-        self.all_groups(&self.paths.dir).any(|group| {
-            self.paths.dir.join(&group[0]) == path && self.is_own(&group).unwrap_or(false)
-        })
+    /// `None`: the node has no folder for a record, and must write no files.
+    pub(crate) fn record_path(&self) -> Option<PathBuf> {
+        let dir = fs::canonicalize(&self.paths.dir).unwrap_or_else(|_| self.paths.dir.clone());
+        self.record_path_for(RECORD_NAME, &dir.join(&self.paths.dump_name))
+    }
+
+    fn record_path_for(&self, name: &str, file: &Path) -> Option<PathBuf> {
+        if let Some(folder) = &self.data_dir {
+            return Some(folder.join(name));
+        }
+        let owner = xxh3_64(format!("{} {}", self.port, file.display()).as_bytes());
+        Some(self.state_dir.as_ref()?.join(format!("{name}-{owner:016x}")))
     }
 
     pub(crate) fn exists(&self, kind: FileKind) -> Result<bool, FileError> {
@@ -103,7 +121,12 @@ impl RedisFolder {
     }
 
     /// Makes a complete file from [`Self::create`] the current one of its kind.
-    pub(crate) fn install(&self, kind: FileKind, rdb: NewFile) -> Result<(), FileError> {
+    pub(crate) fn install(
+        &self,
+        kind: FileKind,
+        rdb: NewFile,
+        role: Role,
+    ) -> Result<(), FileError> {
         let mut files = vec![rdb];
         if kind == FileKind::Log {
             let mut manifest = self.new_file(&self.log_file(".manifest"))?;
@@ -111,28 +134,43 @@ impl RedisFolder {
             files.extend([self.new_file(&self.log_file(".1.incr.aof"))?, manifest]);
         }
         files.iter().try_for_each(NewFile::sync)?;
-        // First, because the manifest of Redis may equal the new one.
+        // A record that cannot be written must fail the save before any file is moved.
+        self.write_record(&self.read_record()?)?;
+        // Before the new files are recorded, because the manifest of Redis may equal the new one.
         self.set_aside_foreign(kind)?;
-        self.record(&files)?;
+        self.record(&files, role)?;
         files.into_iter().try_for_each(NewFile::rename)?;
         sync_folder(&self.paths.dir)?;
-        self.record(&[])
+        self.update_record(|_| {})
     }
 
-    /// Leaves no file of this kind under its name.
-    pub(crate) fn clear(&self, kind: FileKind) -> Result<(), FileError> {
+    /// Renames the files of this kind, so that no job takes them for current ones.
+    pub(crate) fn mark_outdated(&self, kind: FileKind) -> Result<(), FileError> {
         self.set_aside_foreign(kind)?;
         for name in self.groups(&self.paths.dir, kind)?.concat() {
             let path = self.paths.dir.join(name);
-            fs::remove_file(&path).map_err(at(&path))?;
+            let outdated = path.with_added_extension(OUTDATED_EXTENSION);
+            fs::rename(&path, &outdated).map_err(at(&path))?;
             sync_parent(&path)?;
+            info!(path = %outdated.display(), "the last good file is renamed");
         }
-        self.record(&[])
+        self.update_record(|_| {})
     }
 
-    /// Nodes may share a `dir`, so the temporary name depends on the data folder. It replaces what a crash has left.
+    /// Records that no start must load the files of this node. Returns true if one would have.
+    pub(crate) fn end_only_copy(&self) -> Result<bool, FileError> {
+        let mut record = self.read_record()?;
+        if !record.roles.values().any(|&it| it == Role::OnlyCopy) {
+            return Ok(false);
+        }
+        record.roles.values_mut().for_each(|it| *it = Role::Export.min(*it));
+        self.write_record(&record).map(|()| true)
+    }
+
+    /// Nodes may share a `dir`, so the temporary name depends on the node. It replaces what a crash has left.
     fn new_file(&self, name: &Path) -> Result<NewFile, FileError> {
-        let owner = xxh3_64(self.data_dir.join(name).as_os_str().as_encoded_bytes());
+        let node = self.data_dir.clone().or_else(|| self.record_path()).unwrap_or_default();
+        let owner = xxh3_64(node.join(name).as_os_str().as_encoded_bytes());
         NewFile::create(self.paths.dir.join(name), &format!("temp-hoard-{owner:016x}"))
     }
 
@@ -162,7 +200,7 @@ impl RedisFolder {
         [FileKind::Dump, FileKind::Log].map(of_kind).into_iter().flatten()
     }
 
-    /// Servers with different `appendfilename` may share the folder.
+    /// The manifest, the base, and the increments by their numbers. Servers with different `appendfilename` may share the folder.
     fn log_files(&self, root: &Path) -> Result<Group, FileError> {
         let (folder, mut group) = (root.join(&self.paths.log_folder_name), Vec::new());
         let entries = match fs::read_dir(&folder) {
@@ -175,40 +213,50 @@ impl RedisFolder {
             group.extend(suffix.filter(|it| is_log_suffix(it)).map(|it| self.log_file(it)));
         }
         let manifest = self.log_file(".manifest");
-        group.sort_by_key(|it| *it != manifest);
+        group.sort_by_cached_key(|it| {
+            let name = it.to_string_lossy().into_owned();
+            (*it != manifest, name.ends_with(".incr.aof"), name.len(), name)
+        });
         Ok(group)
     }
 
     fn is_own(&self, group: &[PathBuf]) -> Result<bool, FileError> {
-        let path = self.data_dir.join(RECORD_NAME);
-        let record = match fs::read_to_string(&path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(false),
-            record => record.map_err(at(&path))?,
-        };
-        let fingerprints = self.fingerprints(group)?;
-        Ok(fingerprints.iter().all(|it| record.lines().any(|line| line == it)))
+        Ok(self.read_record()?.role_of(&self.fingerprints(group)?) > Some(Role::Seen))
     }
 
-    fn fingerprints(&self, group: &[PathBuf]) -> Result<Vec<String>, FileError> {
-        group.iter().map(|name| fingerprint(&self.paths.dir.join(name), name)).collect()
+    fn fingerprints(&self, group: &[PathBuf]) -> Result<Vec<Fingerprint>, FileError> {
+        group.iter().map(|name| Fingerprint::read(&self.paths.dir.join(name), name)).collect()
     }
 
-    /// Records the present files of this node, and these new ones.
-    fn record(&self, new: &[NewFile]) -> Result<(), FileError> {
-        let mut lines = BTreeSet::new();
-        for group in self.all_groups(&self.paths.dir) {
-            if self.is_own(&group)? {
-                lines.extend(self.fingerprints(&group)?);
-            }
+    /// Records files of this node that do not have their names yet.
+    fn record(&self, new: &[NewFile], role: Role) -> Result<(), FileError> {
+        let new = new.iter().map(|it| Ok((Fingerprint::read(&it.temporary, &it.target)?, role)));
+        let new = new.collect::<Result<Vec<_>, FileError>>()?;
+        self.update_record(|record| record.roles.extend(new))
+    }
+
+    /// Forgets the files that are gone, so that a restored one is new, and applies a change. Calls must not overlap.
+    fn update_record(&self, change: impl FnOnce(&mut Record)) -> Result<(), FileError> {
+        let before = self.read_record()?;
+        let mut record = before.clone();
+        let of_kind = |kind| self.fingerprints(&self.groups(&self.paths.dir, kind)?.concat());
+        // An unreadable file may be any of the recorded ones.
+        if let [Ok(dump), Ok(log)] = [FileKind::Dump, FileKind::Log].map(of_kind) {
+            record.roles.retain(|it, _| dump.contains(it) || log.contains(it));
         }
-        for file in new {
-            lines.insert(fingerprint(&file.temporary, &file.target)?);
+        change(&mut record);
+        if record == before { Ok(()) } else { self.write_record(&record) }
+    }
+
+    fn read_record(&self) -> Result<Record, FileError> {
+        self.record_path().map_or_else(|| Ok(Record::default()), |path| Record::read(&path))
+    }
+
+    fn write_record(&self, record: &Record) -> Result<(), FileError> {
+        if let (None, Some(folder)) = (&self.data_dir, &self.state_dir) {
+            fs::create_dir_all(folder).map_err(at(folder))?;
         }
-        let mut file =
-            NewFile::create(self.data_dir.join(RECORD_NAME), &format!("{RECORD_NAME}.tmp"))?;
-        file.append(String::from_iter(lines.into_iter().map(|it| it + "\n")).as_bytes())?;
-        file.sync()?;
-        file.rename()
+        self.record_path().map_or(Ok(()), |path| record.write(&path))
     }
 
     fn set_aside_foreign(&self, kind: FileKind) -> Result<(), FileError> {
@@ -261,23 +309,6 @@ fn manifest_text(log_name: &str) -> String {
     let line =
         |suffix, kind| format!("file {quote}{escaped}.1.{suffix}{quote} seq 1 type {kind}\n");
     line("base.rdb", 'b') + &line("incr.aof", 'i')
-}
-
-/// The fingerprint that the file at `path` has under the last component of `name`. It is equal for a copy.
-fn fingerprint(path: &Path, name: &Path) -> Result<String, FileError> {
-    let read = || {
-        let mut file = File::open(path)?;
-        let bytes = file.metadata()?.len();
-        let mut sample =
-            [name.file_name().unwrap_or_default().as_encoded_bytes(), &bytes.to_le_bytes()]
-                .concat();
-        for start in [0, bytes.saturating_sub(SAMPLE_BYTES)] {
-            file.seek(SeekFrom::Start(start))?;
-            (&mut file).take(SAMPLE_BYTES).read_to_end(&mut sample)?;
-        }
-        Ok(format!("{:016x}", xxh3_64(&sample)))
-    };
-    read().map_err(at(path))
 }
 
 fn sync_parent(path: &Path) -> Result<(), FileError> {

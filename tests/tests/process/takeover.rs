@@ -1,5 +1,6 @@
 //! A node with a `redis.conf` imports the files of the stopped Redis, once and completely.
 
+mod restores;
 mod saves;
 
 use std::fs::{self, File};
@@ -18,6 +19,7 @@ use crate::import::contents::{STACK_DUMP, Server, assert_same, fill, text};
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 const AOF: &str = "appendonly.aof";
+const RECORD: &str = "redis-files-written";
 const UP: &str = " is up, node ";
 
 /// The folder of a Redis, and the node that replaces it, with the number 0.
@@ -150,7 +152,7 @@ fn a_dump_is_imported_once_and_no_start_changes_it() {
     site.server().run("FLUSHALL");
     site.stop();
     // The map alone prevents a second import.
-    fs::remove_file(site.data_dir().join("redis-files")).unwrap();
+    fs::remove_file(site.data_dir().join(RECORD)).unwrap();
     site.start();
     assert_eq!(site.server().number("DBSIZE"), 0);
     assert!(state() == before);
@@ -296,8 +298,8 @@ fn files_that_redis_has_written_since_need_a_decision() {
     site.start();
     site.stop();
     write_later(&site, "SET a 2");
-    site.assert_refused("was written after this node");
-    site.assert_refused("was written after this node");
+    site.assert_refused("written by another program");
+    site.assert_refused("written by another program");
     fs::remove_dir_all(site.data_dir()).unwrap();
     site.start();
     assert_eq!(site.server().run("GET a"), Value::bulk("2"));
@@ -325,7 +327,7 @@ fn a_running_redis_a_join_list_and_an_earlier_start_each_prevent_the_import() {
         site.cluster.pid(0).to_string()
     );
     site.restart();
-    site.wait_for_log("not imported again");
+    site.wait_for_log("does not import it");
     assert_eq!(site.server().number("DBSIZE"), 0);
     site.stop();
     assert!(!fs::exists(site.path("redis.pid")).unwrap());

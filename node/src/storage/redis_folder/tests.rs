@@ -20,7 +20,10 @@ impl Site {
         let data_dir = dir.path().join("data");
         fs::create_dir(&data_dir).unwrap();
         fs::create_dir(dir.path().join("logs")).unwrap();
-        Self { dir, folder: RedisFolder { paths, data_dir } }
+        Self {
+            dir,
+            folder: RedisFolder { paths, data_dir: Some(data_dir), state_dir: None, port: 0 },
+        }
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -38,11 +41,12 @@ impl Site {
     }
 
     fn save(&self, kind: FileKind, text: &str) {
-        self.folder.install(kind, self.begin(kind, text)).unwrap();
+        self.folder.install(kind, self.begin(kind, text), Role::Export).unwrap();
     }
 
     fn is_own(&self, name: &str) -> bool {
-        self.folder.has_written(&self.dir.path().join(name))
+        let mut groups = self.folder.all_groups(self.dir.path());
+        groups.any(|it| it[0] == Path::new(name) && self.folder.is_own(&it).unwrap())
     }
 }
 
@@ -58,12 +62,13 @@ fn each_foreign_dump_is_set_aside_once_and_never_overwritten() {
         }
         assert_eq!(site.read(&format!("{folder}/a.rdb")).unwrap(), original);
     }
-    site.folder.clear(Dump).unwrap();
+    site.folder.mark_outdated(Dump).unwrap();
+    assert_eq!(site.read("a.rdb.outdated").unwrap(), "two");
     assert!(site.read("a.rdb").is_none() && !site.folder.originals(3).exists());
     assert!(site.folder.is_of_valkey());
 
     site.write("a.rdb", "last");
-    site.folder.clear(Dump).unwrap();
+    site.folder.mark_outdated(Dump).unwrap();
     assert_eq!(site.read("redis-originals-3/a.rdb").unwrap(), "last");
 }
 
@@ -92,7 +97,7 @@ fn a_dump_is_known_on_both_sides_of_its_rename_but_not_after_the_next_save() {
     let site = Site::new();
     site.save(Dump, "one");
     let files = [site.begin(Dump, "two")];
-    site.folder.record(&files).unwrap();
+    site.folder.record(&files, Role::Export).unwrap();
     assert!(site.is_own("a.rdb"));
     files.into_iter().try_for_each(NewFile::rename).unwrap();
     assert!(site.is_own("a.rdb"));

@@ -20,7 +20,7 @@ impl Site {
         self.read(name)
     }
 
-    fn read(&self, name: &str) -> Vec<u8> {
+    pub(super) fn read(&self, name: &str) -> Vec<u8> {
         fs::read(self.path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
     }
 
@@ -34,7 +34,7 @@ impl Site {
         text(&Server::open(redis.addr(), 0).run("GET k"))
     }
 
-    fn wait_for_saves(&self) -> String {
+    pub(super) fn wait_for_saves(&self) -> String {
         let (mut server, mut info) = (self.server(), String::new());
         wait_until("the end of the saves", TIMEOUT, || {
             info = text(&server.run("INFO persistence"));
@@ -123,11 +123,40 @@ fn a_key_that_rdb_cannot_hold_leaves_no_dump_and_is_saved_in_the_data_files() {
     for line in ["HSET h f v", "HEXPIRE h 1000 FIELDS 1 f", "SAVE"] {
         server.run(line);
     }
-    assert!(site.read("dump.rdb").starts_with(b"REDIS0012"), "a later format holds the deadline");
+    let last_good = site.read("dump.rdb");
+    assert!(last_good.starts_with(b"REDIS0012"), "a later format holds the deadline");
     server.run("BF.ADD secret a");
     server.run("BGSAVE");
     assert!(site.wait_for_saves().contains("rdb_last_bgsave_status:err"));
     assert!(!site.has("dump.rdb") && !site.has("redis-originals-2"));
+    assert!(site.read("dump.rdb.outdated") == last_good);
+}
+
+#[test]
+fn without_persistence_a_node_loads_its_last_dump_until_it_has_another_member() {
+    let mut site = Site::new("save \"\"");
+    let original = site.take_over("dump.rdb");
+    site.server().run("SET k saved");
+    let last = site.last_save();
+    site.server().run("BGSAVE");
+    assert!(site.wait_for_saves().contains("rdb_last_bgsave_status:ok"));
+    assert_ne!(site.server().number("LASTSAVE"), last);
+    assert_eq!(site.saved_value(&[]), "saved");
+    assert!(site.read("redis-originals/dump.rdb") == original);
+    site.server().run("BF.ADD filter a");
+    assert!(site.error_of("SAVE").contains("Bloom filter"));
+    for _ in 0..2 {
+        site.restart();
+        assert_eq!(site.server().run("GETSET k unsaved"), Value::bulk("saved"));
+    }
+
+    let seed = site.cluster.ports(0).peer().to_string();
+    site.cluster.add_node(&["--join", &seed, "--max-value", "512mb"]);
+    site.wait_for_log("no longer loads the dump");
+    site.cluster.kill(1);
+    site.cluster.kill(0);
+    site.launch(&[]);
+    site.wait_for_log("does not import it");
 }
 
 #[test]

@@ -6,6 +6,8 @@
 //!
 //! Other jobs only copy, and rely on the `save` rules. So these also cause an export where no snapshot does: in a mode with
 //! a log, and after a restart, since a node that stops writes only its own files.
+//!
+//! Without persistence, only commands write the files. A single node then loads them at its next start, as Redis does.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -28,8 +30,8 @@ use crate::partition::persistence;
 use crate::server::commands::export::{Export, ExportError};
 use crate::server::context::ServerContext;
 use crate::shared::Shared;
-use crate::storage::redis_folder::{FileKind, NewFile};
-use crate::storage::{FileError, RedisFolder};
+use crate::storage::redis_folder::{FileKind, NewFile, RedisFolder, Role};
+use crate::storage::{FileError, FoundFiles};
 
 /// Interval at which a node looks for automatic snapshots.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -48,7 +50,8 @@ type Snapshots = BTreeMap<GroupId, Instant>;
 type Indexes = BTreeMap<GroupId, u64>;
 
 pub(crate) struct RedisFiles {
-    folder: Arc<RedisFolder>,
+    /// Locked only on other threads, so that changes of the record do not overlap.
+    folder: Arc<Mutex<RedisFolder>>,
     /// One export at a time, so that an older one never replaces a newer one.
     turn: tokio::sync::Semaphore,
     state: Mutex<State>,
@@ -67,6 +70,8 @@ struct State {
     /// The port of the last command. An automatic export covers the same keys.
     port: Origin,
     has_written: bool,
+    /// False if the record has no file that a start would load.
+    may_have_only_copy: bool,
     failure: Option<Failure>,
 }
 
@@ -87,7 +92,7 @@ enum Cause {
 /// Except after `Unsupported`, the earlier files stay, as in Redis.
 #[derive(Debug, thiserror::Error)]
 enum WriteError {
-    #[error("a key {0}. No outdated file is kept; `hoard export` names the key")]
+    #[error("a key {0}; `hoard export` names the key")]
     Unsupported(String),
     #[error("another program has written {}; SAVE sets that file aside", .0.display())]
     Foreign(PathBuf),
@@ -117,7 +122,7 @@ impl State {
 }
 
 impl RedisFiles {
-    /// `None` without a redis.conf or a data folder.
+    /// `None` without a redis.conf, or without a folder for the record.
     pub(crate) fn new(shared: &Shared) -> Option<Self> {
         let state = State {
             saved_ms: shared.started_at.millis(),
@@ -128,9 +133,11 @@ impl RedisFiles {
             paused_until: shared.started,
             port: Origin::Cluster,
             has_written: false,
+            may_have_only_copy: true,
             failure: None,
         };
-        let folder = Arc::new(RedisFolder::of(&shared.config)?);
+        let folder = RedisFolder::of(&shared.config).filter(|it| it.record_path().is_some())?;
+        let folder = Arc::new(Mutex::new(folder));
         Some(Self { folder, turn: tokio::sync::Semaphore::new(1), state: Mutex::new(state) })
     }
 
@@ -159,8 +166,24 @@ impl RedisFiles {
         let _turn = self.turn.acquire().await;
         self.state.lock().port = port;
         self.write(core, &[kind], Cause::Command).await.map_err(|error| {
-            format!("the data files are saved, but those of Redis are not: {error}")
+            match core.shared.is_persistent() {
+                true => format!("the data files are saved, but those of Redis are not: {error}"),
+                false => format!("the save failed: {error}"),
+            }
         })
+    }
+
+    /// Keeps later starts from loading the files, once other nodes or a data folder have newer keys.
+    async fn follow_role(&self, core: &ServerContext) {
+        if role(core) == Role::OnlyCopy || !self.state.lock().may_have_only_copy {
+            return;
+        }
+        self.state.lock().may_have_only_copy = false;
+        match self.run(RedisFolder::end_only_copy).await {
+            Ok(false) => {}
+            Ok(true) => info!("the keys have other copies now; a start no longer loads the dump"),
+            Err(error) => warn!(%error, "cannot record that a start must not load the dump"),
+        }
     }
 
     /// Returns true if the time of a `save` rule has passed, and the files may lack writes that no snapshot will follow.
@@ -272,8 +295,11 @@ impl RedisFiles {
                     return result;
                 }
             }
-            for &kind in kinds {
-                self.run(move |it| it.clear(kind)).await?;
+            // Without its only copy, the next start would lose the keys of the last save.
+            if role(core) != Role::OnlyCopy {
+                for &kind in kinds {
+                    self.run(move |it| it.mark_outdated(kind)).await?;
+                }
             }
         }
         result
@@ -309,10 +335,13 @@ impl RedisFiles {
                 break;
             }
         }
-        let install = |folder: &RedisFolder| {
-            files.into_iter().try_for_each(|(kind, file)| folder.install(kind, file))
+        let role = role(core);
+        let install = move |folder: &RedisFolder| {
+            files.into_iter().try_for_each(|(kind, file)| folder.install(kind, file, role))
         };
-        Ok(self.run(install).await?)
+        let installed = self.run(install).await;
+        self.state.lock().may_have_only_copy |= role == Role::OnlyCopy;
+        Ok(installed?)
     }
 
     /// Runs blocking work on another thread.
@@ -321,7 +350,24 @@ impl RedisFiles {
         work: impl FnOnce(&RedisFolder) -> T + Send + 'static,
     ) -> T {
         let folder = Arc::clone(&self.folder);
-        off_loop(move || work(&folder)).await
+        off_loop(move || work(&folder.lock())).await
+    }
+}
+
+/// Records the files that the start has found.
+pub(crate) async fn record_start(core: &ServerContext, found: FoundFiles) {
+    let Some(files) = &core.redis_files else { return };
+    if let Err(error) = files.run(move |it| it.record_found(&found)).await {
+        warn!(%error, "cannot record the files of Redis; without persistence, a restart imports them again");
+    }
+}
+
+/// The role of files that are written now.
+fn role(core: &ServerContext) -> Role {
+    let map = core.shared.cluster_map.newest();
+    match map.is_some_and(|it| it.members.len() == 1 && !it.persistence.is_on()) {
+        true => Role::OnlyCopy,
+        false => Role::Export,
     }
 }
 
@@ -336,6 +382,7 @@ pub(crate) async fn serve(core: Arc<ServerContext>) {
     // A node that stops writes last snapshots, but can read no keys.
     while !core.partitions.groups_closed.is_cancelled() {
         files.follow_snapshots(&core).await;
+        files.follow_role(&core).await;
         core.shared.tick(CHECK_INTERVAL).await;
     }
 }

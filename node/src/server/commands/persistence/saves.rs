@@ -3,7 +3,7 @@
 //! The client's node starts a save on each node, and polls them. Until all are done, its `LASTSAVE` and `INFO` report a save in
 //! progress, so these need no messages. With a redis.conf, it then writes the [files of Redis](super::redis_files).
 //!
-//! Without persistence, saves fail, and `LASTSAVE` is the start of the node.
+//! Without persistence, a save writes only those files. Without a redis.conf either, it fails, and `LASTSAVE` is the start of the node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,7 +119,7 @@ impl Saves {
 
 fn local_save_ms(core: &ServerContext) -> u64 {
     match (mode(core), &core.redis_files) {
-        (PersistenceMode::Off, _) => core.shared.started_at.millis(),
+        (PersistenceMode::Off, None) => core.shared.started_at.millis(),
         (_, Some(files)) => files.saved_ms(),
         (_, None) => persistence::status(&core.partitions).last_save.millis(),
     }
@@ -176,7 +176,7 @@ pub(crate) async fn serve(
     origin: Origin,
     command: SaveCommand,
 ) -> SaveReply {
-    if mode(core) == PersistenceMode::Off {
+    if mode(core) == PersistenceMode::Off && core.redis_files.is_none() {
         return Err(OFF.to_owned());
     }
     let request = match command {
@@ -219,7 +219,8 @@ async fn run(
     request: SaveRequest,
     started: oneshot::Sender<&'static str>,
 ) -> Option<Result<(), String>> {
-    let own = begin_local(core, request);
+    let has_data_files = mode(core) != PersistenceMode::Off || core.redis_files.is_none();
+    let own = if has_data_files { begin_local(core, request) } else { SaveState::Done };
     let text = match (&own, request) {
         (SaveState::Busy, _) => return None,
         (SaveState::Scheduled(_), SaveRequest::Rewrite) => {
@@ -230,7 +231,7 @@ async fn run(
         (_, _) => "Background saving started",
     };
     let mut states = vec![(core.shared.node, own)];
-    if origin == Origin::AnyKey {
+    if has_data_files && origin == Origin::AnyKey {
         states.extend(begin_on_others(core, request).await);
     }
     if !states.iter().any(|(_, state)| matches!(state, SaveState::Failed(_))) {

@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
 use scatterhoard_replication::copy::{Folder, SystemDisk};
 use scatterhoard_ring::NodeId;
 use scatterhoard_tests::process::resp::Value;
-use scatterhoard_tests::process::{Cluster, runtime};
+use scatterhoard_tests::process::{Cluster, runtime, wait_until};
 use tempfile::TempDir;
 
 use super::start_on_copies;
@@ -63,4 +64,21 @@ fn a_node_that_replaced_redis_recognizes_its_own_files_and_the_edits_of_its_redi
     assert_eq!(server.run("ACL DRYRUN kept SET k v"), Value::ok());
     server.run("SAVE");
     assert!(!dir.join("redis-originals-2").exists(), "its own files count as those of Redis");
+}
+
+#[test]
+fn a_node_that_replaced_redis_recognizes_the_files_that_it_has_imported() {
+    let mut cluster = Cluster::new(0);
+    let dir = cluster.dir().join("redis");
+    copy_folder(&recording_path("0.1.2/takeover"), &dir);
+    // As before its first save.
+    fs::remove_file(dir.join("hoard-data/redis-files-written")).unwrap();
+    fs::remove_dir_all(dir.join("appendonlydir")).unwrap();
+    fs::rename(dir.join("redis-originals/appendonlydir"), dir.join("appendonlydir")).unwrap();
+    let path = dir.join("redis.conf");
+    cluster.add_node(&["--config", path.to_str().unwrap(), "--dir", dir.to_str().unwrap()]);
+    cluster.wait_ready();
+    wait_until("the decision", Duration::from_secs(60), || {
+        cluster.log(0).contains("knows the file")
+    });
 }

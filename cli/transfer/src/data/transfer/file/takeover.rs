@@ -1,12 +1,9 @@
 //! The import with which a node takes over from a Redis: all data or an error, and no output but the log.
 
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
-use std::time::SystemTime;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{bail, ensure};
 use indicatif::ProgressBar;
-use xxhash_rust::xxh3::Xxh3;
 
 use super::contents::{Contents, LoadOptions};
 use super::{Selection, paths, write};
@@ -16,40 +13,9 @@ use crate::data::transfer::key_writer::KeyWriter;
 use crate::data::transfer::report::Report;
 use crate::data::transfer::sink::Sink;
 
-/// Bytes at each end of a file that are a part of its fingerprint.
-const SAMPLE_BYTES: u64 = 4096;
-
 const WAY_OUT: &str = "Remove it in Redis; or move the files away, start the node, and run `hoard import --skip-unsupported`";
 const MODULE_DATA_WAY_OUT: &str =
     "No key is affected; start the node with --skip-module-data to import the rest";
-
-/// The state of a dump, or of all append-only files.
-pub struct FileState {
-    /// Equal for a copy. A dump starts with its time and ends with its checksum; an append-only file only grows.
-    pub fingerprint: u64,
-    /// The latest change of a file.
-    pub modified: SystemTime,
-}
-
-impl FileState {
-    /// Reads the ends of the files.
-    pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let (mut hash, mut modified) = (Xxh3::new(), SystemTime::UNIX_EPOCH);
-        for paths::OpenFile { path, file, bytes } in paths::open(path)? {
-            let bytes =
-                bytes.with_context(|| format!("{} is not a regular file", path.display()))?;
-            let mut sample = vec![0; bytes.min(SAMPLE_BYTES) as usize];
-            for start in [0, bytes.saturating_sub(SAMPLE_BYTES)] {
-                file.read_exact_at(&mut sample, start)
-                    .with_context(|| format!("cannot read {}", path.display()))?;
-                hash.update(&sample);
-            }
-            hash.update(&bytes.to_le_bytes());
-            modified = modified.max(file.metadata()?.modified()?);
-        }
-        Ok(Self { fingerprint: hash.digest(), modified })
-    }
-}
 
 /// The contents of the files.
 pub struct Counts {
