@@ -16,6 +16,7 @@ pub(crate) mod info;
 pub(crate) mod inspect;
 mod links;
 pub(crate) mod metrics;
+mod mode;
 pub(crate) mod monitor;
 mod partitioning;
 mod persistence;

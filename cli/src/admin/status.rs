@@ -130,6 +130,7 @@ impl Overview {
             "controller led by {leader}, voters {}",
             format_names(&self.cluster.controller.voters)
         );
+        page.extend(self.describe_mode());
         page.extend(self.cluster.partitioning.as_ref().map(balancing::describe));
         page.extend(self.cluster.replication.as_ref().map(replicas::describe));
         page.extend(self.cluster.persistence.as_ref().map(persistence::describe));
@@ -165,6 +166,19 @@ impl Overview {
         page
     }
 
+    fn describe_mode(&self) -> Option<String> {
+        let own = self.cluster.members.iter().find(|it| it.name == self.name)?;
+        let Member { any_key, listen, .. } = own;
+        Some(match self.cluster.standalone? {
+            true => format!(
+                "mode: standalone; plain clients use {any_key}; the cluster port {listen} has another database 0\n"
+            ),
+            false => {
+                format!("mode: sharded; plain clients use {any_key}, cluster clients {listen}\n")
+            }
+        })
+    }
+
     /// The table of the members. It has slots if the node reports them, and weights if any is not 1.
     fn render_members(&self) -> String {
         let members = &self.cluster.members;
@@ -175,7 +189,16 @@ impl Overview {
             let is_weighted = |member: &Member| member.weight.is_some_and(|weight| weight != 1.0);
             titles.extend(members.iter().any(is_weighted).then_some("WEIGHT"));
         }
-        let rows = members.iter().map(|it| member_row(it).into_iter().take(titles.len()).collect());
+        // The last column, so that the others keep their places for scripts.
+        let (count, has_mode) = (titles.len(), self.cluster.standalone.is_some());
+        titles.extend(has_mode.then_some("PLAIN CLIENTS"));
+        let rows = members.iter().map(|it| {
+            member_row(it)
+                .into_iter()
+                .take(count)
+                .chain(has_mode.then(|| it.any_key.clone()))
+                .collect()
+        });
         format_table(&titles, rows)
     }
 

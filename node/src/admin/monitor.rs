@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use scatterhoard_ring::{ClusterMap, GroupId, MemberState};
 use tokio::time::Instant;
+use tracing::warn;
 
 use crate::admin::context::AdminContext;
 use crate::admin::events::{MemberStatus, Observation, PartitionStatus};
+use crate::admin::mode;
 use crate::admin::readiness;
 use crate::admin::startup;
 use crate::admin::status;
@@ -20,12 +22,19 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until shutdown.
 pub(crate) async fn serve(core: Arc<AdminContext>) {
+    let mut swapped_ports = None;
     loop {
         let (now, wall) = (Instant::now(), core.shared.wall.now());
         if let Some(map) = core.member_map() {
             readiness::observe(&core, &map);
             startup::observe(&core);
             hit_ratio::update(&core.partitions, &map);
+            let before = std::mem::replace(&mut swapped_ports, mode::swapped_ports(&map));
+            if let Some(warning) = &swapped_ports
+                && swapped_ports != before
+            {
+                warn!("{warning}");
+            }
             core.events.observe(observe(&core, &map), wall);
             core.events.observe_summary(&status::summary(&core, &map), wall);
         }

@@ -22,6 +22,7 @@ use crate::admin::balance;
 use crate::admin::context::AdminContext;
 use crate::admin::hit_ratio;
 use crate::admin::links;
+use crate::admin::mode;
 use crate::admin::partitioning;
 use crate::admin::persistence;
 use crate::admin::readiness;
@@ -96,6 +97,7 @@ fn cluster_status(
         version: crate::shared::VERSION.to_owned(),
         cluster_version: Some(versions::status(core, map)),
         persistence: Some(persistence::status(core, map, folders)),
+        standalone: Some(mode::is_standalone(map)),
         wall_clock_ms: core.shared.wall.reading(Instant::now()).own.millis(),
         summary: api::Summary { level, text, command, since_ms },
         missing_replicas: Some(facts.missing_replicas),
@@ -194,6 +196,7 @@ fn facts(
         full_members: names(&|member| memory::is_full(&view, member.node)),
         broken_links: links::describe(core, map, LinkFault::Broken, &BTreeSet::new()),
         blocked_udp: links::describe(core, map, LinkFault::NoUdp, &BTreeSet::new()),
+        swapped_ports: mode::swapped_ports(map),
         failed_members: names(&|member| !is_responsive(core, member.node)),
         failed_disks: names(&|member| failed_disks.contains(&member.node)),
         time_ahead: risks::time_ahead(core),

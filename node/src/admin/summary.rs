@@ -38,6 +38,8 @@ pub(super) struct Facts {
     /// Descriptions of the links between running members that do not work, and of those without UDP.
     pub(super) broken_links: Option<String>,
     pub(super) blocked_udp: Option<String>,
+    /// The warning about members that lack `--standalone`.
+    pub(super) swapped_ports: Option<String>,
     pub(super) failed_members: Vec<String>,
     /// Members whose disks fail or hang.
     pub(super) failed_disks: Vec<String>,
@@ -57,8 +59,20 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    /// The most severe problem, or that there is none. A fault of the network is always named: it may cause the others.
+    /// The most severe problem, or that there is none. Swapped ports are always named: no error shows them to clients.
     pub(super) fn summary(&self) -> Summary {
+        let other = self.summary_of_health();
+        match self.swapped_ports.clone() {
+            None => other,
+            Some(text) if other.level == Level::Ok => {
+                Summary { level: Level::Warning, text, command: None }
+            }
+            Some(text) => Summary { text: format!("{} {text}", other.text), ..other },
+        }
+    }
+
+    /// A fault of the network is always named: it may cause the others.
+    fn summary_of_health(&self) -> Summary {
         let other = self.summary_without_network();
         let Some(fault) = self.broken_links.as_ref().or(self.blocked_udp.as_ref()) else {
             return other;

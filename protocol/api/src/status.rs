@@ -63,6 +63,10 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "PersistenceStatus"))]
     pub persistence: Option<PersistenceStatus>,
+    /// True if database 0 of the any-key port is unsharded, as with `--standalone`. Missing in release 0.1.2 and earlier ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "bool"))]
+    pub standalone: Option<bool>,
     /// Time by the clock of the node that answers.
     pub wall_clock_ms: u64,
     /// The health of the cluster.

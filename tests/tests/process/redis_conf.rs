@@ -341,6 +341,22 @@ fn arguments_of_redis_server_need_no_file() {
 }
 
 #[test]
+fn status_shows_the_mode_and_warns_of_a_member_without_standalone() {
+    let (machine, other) = (Machine::new(), Machine::new());
+    let [main, http, seed] = [40_000, 42_000, 50_000].map(|port| format!("{}:{port}", machine.ip));
+    let _first = machine.start_with("first", &["--standalone", "--listen", &main]);
+    let swapped = format!("{}:40000", other.ip);
+    let _second = other.start_with("second", &["--listen", &swapped, "--join", &seed]);
+    let mut status = String::new();
+    wait_until("the warning", TIMEOUT, || {
+        status = tool::run(hoard_path(), ["status", "--http", &http]).stdout;
+        status.contains(&format!("with --standalone: clients of {swapped} see other keys"))
+    });
+    assert!(status.contains(&format!("mode: standalone; plain clients use {main};")), "{status}");
+    assert!(status.contains(&format!("  {}:41000\n", other.ip)), "{status}");
+}
+
+#[test]
 fn check_config_explains_arguments_and_refuses_them_after_toml() {
     let machine = Machine::new();
     let file = machine.path("file");

@@ -1,0 +1,60 @@
+//! The mode of a cluster, standalone or sharded, and the members that were started for the other one.
+//!
+//! `--standalone` only changes defaults, so it shows in the ports of a member. That needs no message, and covers earlier
+//! releases. A member with two chosen Redis ports has no mode.
+
+use scatterhoard_ring::{ClusterMap, Member, Sharding};
+
+/// Distance from the main Redis port to the one that a node derives from it.
+const PORT_OFFSET: i32 = 1000;
+
+pub(super) fn is_standalone(map: &ClusterMap) -> bool {
+    map.settings.any_key_database_0 == Sharding::Unsharded
+}
+
+/// A warning if some members have the cluster port as their main port, and others the any-key port, which has other keys.
+pub(super) fn swapped_ports(map: &ClusterMap) -> Option<String> {
+    let offset = |it: &Member| {
+        i32::from(it.endpoints.listen.port()) - i32::from(it.endpoints.any_key.port())
+    };
+    if !is_standalone(map) || !map.members.values().any(|it| offset(it) == PORT_OFFSET) {
+        return None;
+    }
+    let mut swapped = map.members.values().filter(|it| offset(it) == -PORT_OFFSET);
+    let Member { name, endpoints, .. } = swapped.next()?;
+    let others = match swapped.count() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    Some(format!(
+        "Restart {name}{others} with --standalone: clients of {} see other keys than those of the standalone members.",
+        endpoints.listen
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admin::fixture;
+
+    #[test]
+    fn only_a_standalone_cluster_with_both_orders_of_ports_gets_a_warning() {
+        let (standalone, sharded, chosen) = ((7379, 6379), (6379, 7379), (7001, 7002));
+        for (database_0, ports, expected) in [
+            (Sharding::Unsharded, [standalone, chosen, sharded], Some("Restart n3")),
+            (Sharding::Unsharded, [sharded, standalone, sharded], Some("Restart n1 and 1 more")),
+            (Sharding::Unsharded, [standalone, standalone, chosen], None),
+            (Sharding::Unsharded, [sharded; 3], None),
+            (Sharding::Sharded, [standalone, sharded, sharded], None),
+        ] {
+            let mut map = fixture::map(&[100; 3], 1);
+            map.settings.any_key_database_0 = database_0;
+            for (member, (listen, any_key)) in map.members.values_mut().zip(ports) {
+                member.endpoints.listen.set_port(listen);
+                member.endpoints.any_key.set_port(any_key);
+            }
+            let warning = swapped_ports(&map);
+            assert_eq!(warning.as_deref().and_then(|it| it.split(" with ").next()), expected);
+        }
+    }
+}
