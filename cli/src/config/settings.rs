@@ -105,7 +105,12 @@ impl Settings {
         match file {
             ConfigFile::Toml(text) => Self::from_toml(path, &text, flags),
             ConfigFile::Redis(text) => {
-                redis_conf::translate(path, &text, &directives, &flags).settings
+                let mut settings =
+                    redis_conf::translate(path, &text, &directives, &flags).settings?;
+                settings
+                    .notices
+                    .extend(arguments::defaults_warning(&directives).filter(|_| config.is_none()));
+                Ok(settings)
             }
         }
     }

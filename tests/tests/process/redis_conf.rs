@@ -402,3 +402,14 @@ fn check_config_lists_effects_and_all_errors_without_passwords_or_changes() {
     check(&file, 2, &[":1: requirepass", ":3: `9`", ":4: unknown key"]);
     check(&machine.path("none"), 1, &["cannot read"]);
 }
+
+#[test]
+fn a_minor_directive_warns_that_it_selects_the_defaults_of_redis() {
+    let mut cluster = Cluster::new(0);
+    for (node, further) in ["--hz=10", "--appendonly=no"].into_iter().enumerate() {
+        let folder = cluster.dir().join(format!("data-{node}")).display().to_string();
+        cluster.add_node(&["--data-dir", &folder, "--loglevel", "notice", further]);
+        wait_until("a later line", TIMEOUT, || cluster.log(node).contains("data folder in use"));
+        assert_eq!(cluster.log(node).contains("To set only the level, use --log."), node == 0);
+    }
+}

@@ -4,7 +4,7 @@
 //! that is neither a flag nor a directive is left to clap, whose error suggests a similar flag or directive.
 
 use std::cell::LazyCell;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -16,6 +16,10 @@ use crate::args::Layer;
 
 /// Stands in messages for the file and line of an argument.
 pub(crate) const LOCATION: &str = "command line";
+
+/// Directives about addresses and files. Whoever uses one expects the defaults of Redis for the others.
+const SERVER_DIRECTIVES: [&str; 8] =
+    ["appendonly", "bind", "cluster-enabled", "dir", "include", "port", "save", "tls-port"];
 
 /// A directive on the command line.
 #[derive(Clone)]
@@ -103,7 +107,14 @@ pub(crate) fn split(args: &[OsString]) -> (Vec<OsString>, Vec<Argument>) {
         let option = LongOption::parse(arg)
             .filter(|it| !it.is_flag(rest.peek().copied()) && is_directive(it.name));
         let Some(option) = option else {
-            flags.push(arg.clone());
+            // clap would take a password with a leading hyphen for short flags.
+            let password = rest.next_if(|it| {
+                arg == "--requirepass"
+                    && matches!(it.as_bytes(), [b'-', second, ..] if *second != b'-')
+            });
+            let mut flag = arg.clone();
+            flag.extend(password.into_iter().flat_map(|it| [OsStr::new("="), it.as_os_str()]));
+            flags.push(flag);
             continue;
         };
         // As in Redis, the first value may begin with two hyphens. But a missing value must not swallow a password.
@@ -114,6 +125,23 @@ pub(crate) fn split(args: &[OsString]) -> (Vec<OsString>, Vec<Argument>) {
         arguments.push(argument);
     }
     (flags, arguments)
+}
+
+/// For a command line without a file: the warning that a minor directive has changed the kind of server.
+pub(crate) fn defaults_warning(arguments: &[Argument]) -> Option<String> {
+    let names = Vec::from_iter(arguments.iter().map(|it| it.name().to_ascii_lowercase()));
+    if names.iter().any(|it| SERVER_DIRECTIVES.contains(&it.as_str())) {
+        return None;
+    }
+    let (name, advice) = match names.iter().find(|it| *it == "loglevel") {
+        Some(name) => (name, " To set only the level, use --log."),
+        None => (names.first()?, ""),
+    };
+    Some(format!(
+        "--{name} is an argument of redis-server, so this node has the defaults of Redis: it is standalone, saves in the \
+         working directory, and listens on all addresses if it has a password or --protected-mode no.{advice} To confirm \
+         these defaults, add --port 6379"
+    ))
 }
 
 /// Lets the error for an unknown argument suggest a directive, if one is nearer than the flag that clap has found.
@@ -168,6 +196,7 @@ mod tests {
             ("node|--save 60\n1|--requirepass 'a b'", &["node", "save|60|1", "requirepass|a b"]),
             ("node|--bind|*|-::*|--masterauth|--'x", &["node", "bind|*|-::*", "masterauth|--'x"]),
             ("node|--masterauth|--requirepass=x", &["node|--requirepass=x", "masterauth"]),
+            ("node|--requirepass|-x", &["node|--requirepass=-x"]),
             ("node|--tls-auth-clients|no", &["node", "tls-auth-clients|no"]),
             ("check-config|f|--include|g", &["check-config|f", "include|g"]),
         ] {
