@@ -150,7 +150,14 @@ impl Config {
         let sentinel =
             self.sentinel.filter(|_| self.sentinel_password.as_ref().is_none_or(String::is_empty));
         let http = self.serves_http().then_some(self.http);
-        redis.filter(|_| !self.unixsocket_only).chain(http).chain(sentinel).find(is_beyond_loopback)
+        let is_open = !self.denies_remote_clients;
+        let redis = redis.filter(|_| is_open && !self.unixsocket_only);
+        redis.chain(http).chain(sentinel.filter(|_| is_open)).find(is_beyond_loopback)
+    }
+
+    /// Returns true if a client with this TCP address only gets the error of protected mode.
+    pub(crate) fn denies(&self, client: SocketAddr) -> bool {
+        self.denies_remote_clients && is_beyond_loopback(&client)
     }
 
     /// Returns false if HTTP would bypass the permissions of the Unix socket.

@@ -28,6 +28,7 @@ pub(crate) struct NodeSettings {
     pub(crate) admin_token_file: Option<PathBuf>,
     pub(crate) state_dir: Option<PathBuf>,
     pub(crate) skips_module_data: bool,
+    pub(crate) explains_protected_mode: bool,
     pub(crate) threads: usize,
     pub(crate) log: LogFilter,
 }
@@ -43,6 +44,7 @@ impl Default for NodeSettings {
             admin_token_file: None,
             state_dir: None,
             skips_module_data: false,
+            explains_protected_mode: false,
             threads: 1,
             log: LogFilter::default(),
         }
@@ -114,6 +116,7 @@ pub(super) static FLAGS: LazyLock<Vec<NodeFlag>> = LazyLock::new(|| {
     insert_before("advertise-hostname", advertise_flags());
     insert_before("name", vec![join_flag()]);
     insert_before("peer-tls", secret_flags());
+    insert_before("tls", vec![explain_protected_mode_flag()]);
     insert_before("tls", client_file_flags());
     insert_before("leave-timeout", vec![state_dir_flag()]);
     insert_before("fsync", vec![data_dir_flag()]);
@@ -358,6 +361,20 @@ fn secret_flags() -> Vec<NodeFlag> {
             Target::Path(|it| &mut it.admin_token_file),
         ),
     ]
+}
+
+fn explain_protected_mode_flag() -> NodeFlag {
+    NodeFlag::new(
+        Flag {
+            name: "explain-protected-mode",
+            value: "yes|no",
+            section: Section::Clients,
+            help: "With a redis.conf in protected mode and no password: listen on all addresses of `bind`, and send \
+                   clients of other machines an error, as Redis does. With no, the node listens only on loopback",
+        },
+        Some("no"),
+        Target::Switch(|it| &mut it.explains_protected_mode),
+    )
 }
 
 fn client_file_flags() -> Vec<NodeFlag> {

@@ -596,6 +596,9 @@ declare_settings! {
             },
             config_get: ["roles"],
         },
+        /// True if the Redis and Sentinel ports answer clients from other machines only with the error of protected mode.
+        #[doc(hidden)]
+        denies_remote_clients: bool = false,
         /// True if `ACL SETUSER` gives all channels to a user that is new or reset. Redis, `acl-pubsub-default`.
         #[doc(hidden)]
         users_start_with_channels: bool = false,

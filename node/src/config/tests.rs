@@ -136,3 +136,15 @@ fn the_configuration_page_names_every_setting_that_can_change() {
         assert!(section.contains(&format!("`{name}`")), "{name}");
     }
 }
+
+#[test]
+fn denying_remote_clients_protects_only_the_redis_ports() {
+    let at = |text: &str| text.parse::<SocketAddr>().unwrap();
+    let all = at("0.0.0.0:1");
+    let config = Config { any_key: all, denies_remote_clients: true, ..Config::default() };
+    assert_eq!(config.unprotected_address(), None);
+    assert_eq!(Config { http: all, ..config.clone() }.unprotected_address(), Some(all));
+    assert_eq!(Config { peer: all, ..config.clone() }.unprotected_address(), Some(all));
+    let clients = ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "192.0.2.1:1"];
+    assert_eq!(clients.map(|it| config.denies(at(it))), [false, false, false, true]);
+}

@@ -132,12 +132,14 @@ impl Network {
     }
 
     /// Applies protected mode, and puts the address first that others should use. Leaves at least one.
-    fn choose_addresses(&mut self, conf: &mut Directives<'_>, settings: &NodeSettings) {
+    fn choose_addresses(&mut self, conf: &mut Directives<'_>, settings: &mut NodeSettings) {
         let (at, binds) = &mut self.binds;
         let is_limited = settings.config.protected_mode
             && users::is_open(&settings.config)
             && binds.iter().any(|it| !it.ip.is_loopback());
-        for bind in binds.iter_mut().filter(|_| is_limited) {
+        let denies = is_limited && settings.explains_protected_mode;
+        settings.config.denies_remote_clients = denies;
+        for bind in binds.iter_mut().filter(|_| is_limited && !denies) {
             bind.ip = loopback_for(bind.ip);
         }
         let all = binds.clone();
@@ -153,11 +155,12 @@ impl Network {
             |it: &Bind| format!("{}{}", it.ip, if it.is_optional { " if it exists" } else { "" });
         let text = Vec::from_iter(binds.iter().map(show)).join(" and ");
         if is_limited {
+            let effect = match denies {
+                true => "serves only clients on loopback".to_owned(),
+                false => format!("listens only on {text}"),
+            };
             let advice = "for other machines, set requirepass or `protected-mode no`";
-            conf.differs(
-                *at,
-                format!("protected mode without a password: listens only on {text}; {advice}"),
-            );
+            conf.differs(*at, format!("protected mode without a password: {effect}; {advice}"));
         } else {
             conf.applied(*at, format!("listens on {text}"));
         }

@@ -26,6 +26,8 @@ use crate::tls::{Connection, close_with};
 
 const TOO_MANY_CLIENTS: &[u8] = b"-ERR max number of clients reached\r\n";
 const TLS_REQUIRED: &[u8] = b"-ERR this port requires TLS: use rediss:// or redis-cli --tls\r\n";
+const DENIED: &[u8] = b"-DENIED protected mode: without a password, this node serves only its own machine or container. \
+    Start it with --requirepass PASSWORD, or with --protected-mode no to admit everyone who can reach it\r\n";
 
 /// Maximum number of rejected clients that wait for a handshake or still send. They use descriptors beyond the limit of clients.
 const REJECTIONS_MAX: usize = 16;
@@ -173,19 +175,25 @@ impl Acceptor {
         None
     }
 
-    /// Sends the error about too many clients. A TLS client can read it only after a handshake.
-    async fn reject(self: Arc<Self>, accepted: Accepted, addr: SocketAddr, port: Arc<Port>) {
+    /// Sends an error, and closes the connection. A TLS client can read it only after a handshake.
+    async fn reject(
+        self: Arc<Self>,
+        accepted: Accepted,
+        addr: SocketAddr,
+        port: Arc<Port>,
+        error: &'static [u8],
+    ) {
         let Ok(mut stream) = accepted.into_stream() else { return };
         let tls = &self.core.shared.tls;
         let _ignored = tokio::time::timeout(REJECT_TIMEOUT, async {
             if !self.offers_tls(&port) {
-                stream.write_all(TOO_MANY_CLIENTS).await?;
+                stream.write_all(error).await?;
                 stream.shutdown().await?;
             }
             let admission = self.rejections.admit(addr.ip());
             let rejection = async {
                 if self.offers_tls(&port) {
-                    close_with(tls.accept(stream, addr).await?.stream, TOO_MANY_CLIENTS).await;
+                    close_with(tls.accept(stream, addr).await?.stream, error).await;
                 } else {
                     close_with(stream, &[]).await;
                 }
@@ -224,10 +232,13 @@ pub(crate) async fn serve(
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        if let Some(client) = acceptor.admit(addr, &port) {
+        let is_denied = !matches!(port.kind, PortKind::Unix(_)) && core.shared.config.denies(addr);
+        if !is_denied && let Some(client) = acceptor.admit(addr, &port) {
             acceptor.spawn_session(client, connection, &port).unwrap_or_else(log_failure);
         } else {
-            let rejection = Arc::clone(&acceptor).reject(connection, addr, Arc::clone(&port));
+            let error = if is_denied { DENIED } else { TOO_MANY_CLIENTS };
+            let rejection =
+                Arc::clone(&acceptor).reject(connection, addr, Arc::clone(&port), error);
             core.shared.tasks.spawn(rejection);
         }
     }
