@@ -1,5 +1,5 @@
 # The binary `hoard` in a small image, which runs a node: docker build -t hoard:0.1.3 .
-# docs/operate/kubernetes.md shows how to run it in Kubernetes.
+# docs/operate/docker.md shows how to run it, also in place of the image of Redis.
 
 FROM rust:1.95-slim-bookworm AS build
 # jemalloc is built with make, and scripts/licences needs Python.
@@ -11,21 +11,35 @@ COPY . .
 # For `hoard version`: --build-arg HOARD_COMMIT=$(git rev-parse --short HEAD)
 ARG HOARD_COMMIT
 RUN cargo build --release --locked --package scatterhoard --bin hoard
-RUN scripts/licences /doc/licences scatterhoard && cp LICENSE-APACHE LICENSE-MIT /doc
+# A separate build, so that the features of its dependencies do not change those of the server.
+RUN cargo build --release --locked --package scatterhoard-writer --bin hoard-writer
+RUN install -D --strip --target-directory /programs target/release/hoard target/release/hoard-writer
+RUN scripts/licences /doc/licences scatterhoard scatterhoard-writer && cp LICENSE-APACHE LICENSE-MIT /doc
 
 # The same Debian as above: the binary needs its C library.
 FROM debian:bookworm-slim
-# For `hoard import` from a provider.
+# The user redis has the id that owns the volumes of Redis. Any user may create files in a new /data.
+RUN groupadd --gid 999 redis && useradd --system --uid 999 --gid redis --home-dir /data redis \
+    && groupadd --gid 10001 hoard && useradd --no-log-init --uid 10001 --gid hoard --home-dir / hoard \
+    && install --directory --owner=redis --group=redis --mode=1777 /data \
+    && install --directory --owner=hoard --group=hoard /var/lib/hoard
+# Certificates for `hoard import` from a provider, and redis-cli for health checks.
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends ca-certificates \
+    && apt-get install --yes --no-install-recommends ca-certificates redis-tools \
     && rm -rf /var/lib/apt/lists/*
-COPY --from=build /src/target/release/hoard /usr/local/bin/hoard
+COPY --from=build /programs /usr/local/bin
 COPY --from=build /doc /usr/share/doc/scatterhoard
+COPY packaging/image /usr/local/bin
+# With `sh -c "redis-server …"`, dash would remain the first process, and the node would get no SIGTERM to save its keys.
+RUN ln --symbolic --force bash /bin/sh \
+    && ln --symbolic redis-server /usr/local/bin/valkey-server \
+    && ln --symbolic /usr/bin/redis-cli /usr/local/bin/redis-cli \
+    && ln --symbolic /usr/bin/redis-cli /usr/local/bin/valkey-cli
 # For the state file, by which a node without exclusive name finds its cluster again: a volume here keeps it.
-RUN install --directory --owner=10001 --group=10001 /var/lib/hoard
 ENV HOARD_STATE_DIR=/var/lib/hoard
-USER 10001:10001
-# Redis clients that know clusters, any Redis client, HTTP, and other nodes.
+VOLUME /data
+# The two Redis ports, HTTP, and other nodes.
 EXPOSE 6379 7379 8379 16379/tcp 16379/udp
-ENTRYPOINT ["hoard"]
-CMD ["node"]
+ENTRYPOINT ["docker-entrypoint.sh"]
+# The entry point chooses the default command.
+CMD []

@@ -1,0 +1,30 @@
+#!/usr/bin/env bash
+# Builds the last stage of the Dockerfile with Buildah, without a registry. debootstrap replaces the base image, and
+# HOARD_BIN and HOARD_WRITER_BIN the first stage. Writes the files of the image to $1/root, and its settings to $1/image.json.
+# Needs root, and a mount namespace of its own.
+set -euo pipefail
+
+out=$1
+buildah() { command buildah --root "$out/storage" --runroot "$out/storage-run" --storage-driver vfs "$@"; }
+
+if [[ ! -d $out/base ]]; then
+  rm -rf "$out/base.new"
+  debootstrap --variant=minbase bookworm "$out/base.new" >"$out/debootstrap.log"
+  rm -rf "$out"/base.new/var/cache/apt/archives/*.deb
+  mv "$out/base.new" "$out/base"
+fi
+rm -rf "$out"/{storage,storage-run,root,stage}
+base=$(buildah from scratch)
+cp --archive "$out/base/." "$(buildah mount "$base")"
+buildah config --env PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin --cmd bash "$base"
+buildah commit --quiet --rm "$base" localhost/debian:bookworm-slim
+
+install -D --strip "$HOARD_BIN" "$out/stage/programs/hoard"
+install --strip "$HOARD_WRITER_BIN" "$out/stage/programs/hoard-writer"
+install -D --mode 644 --target-directory "$out/stage/doc" LICENSE-APACHE LICENSE-MIT
+sed -n '/^FROM debian/,$p' Dockerfile >"$out/Dockerfile"
+buildah build --isolation chroot --pull-never --format docker --build-context "build=$out/stage" \
+  --file "$out/Dockerfile" --tag localhost/hoard . >"$out/build.log"
+buildah inspect --type image localhost/hoard >"$out/image.json"
+cp --archive --link "$(buildah mount "$(buildah from --pull-never localhost/hoard)")" "$out/root"
+rm -rf "$out"/{storage,storage-run,stage}
