@@ -538,9 +538,12 @@ declare_settings! {
 
     // The place for new settings. Programs set them with `NodeOptions`.
     later {
-        /// With a `data_dir`: the files of Redis that saves write, too.
+        /// The files of Redis that saves write.
         #[doc(hidden)]
         redis_paths: Option<RedisPaths> = None,
+        /// Without a `data_dir`: the folder for the record of those files.
+        #[doc(hidden)]
+        redis_state_dir: Option<PathBuf> = None,
         /// Enables defragmentation, if the program has called [`Node::defragment_with`](crate::Node::defragment_with).
         #[doc(hidden)]
         active_defrag: bool = true => {
@@ -593,6 +596,9 @@ declare_settings! {
             },
             config_get: ["roles"],
         },
+        /// True if the Redis and Sentinel ports answer clients from other machines only with the error of protected mode.
+        #[doc(hidden)]
+        denies_remote_clients: bool = false,
         /// True if `ACL SETUSER` gives all channels to a user that is new or reset. Redis, `acl-pubsub-default`.
         #[doc(hidden)]
         users_start_with_channels: bool = false,

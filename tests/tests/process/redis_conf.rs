@@ -341,6 +341,22 @@ fn arguments_of_redis_server_need_no_file() {
 }
 
 #[test]
+fn status_shows_the_mode_and_warns_of_a_member_without_standalone() {
+    let (machine, other) = (Machine::new(), Machine::new());
+    let [main, http, seed] = [40_000, 42_000, 50_000].map(|port| format!("{}:{port}", machine.ip));
+    let _first = machine.start_with("first", &["--standalone", "--listen", &main]);
+    let swapped = format!("{}:40000", other.ip);
+    let _second = other.start_with("second", &["--listen", &swapped, "--join", &seed]);
+    let mut status = String::new();
+    wait_until("the warning", TIMEOUT, || {
+        status = tool::run(hoard_path(), ["status", "--http", &http]).stdout;
+        status.contains(&format!("with --standalone: clients of {swapped} see other keys"))
+    });
+    assert!(status.contains(&format!("mode: standalone; plain clients use {main};")), "{status}");
+    assert!(status.contains(&format!("  {}:41000\n", other.ip)), "{status}");
+}
+
+#[test]
 fn check_config_explains_arguments_and_refuses_them_after_toml() {
     let machine = Machine::new();
     let file = machine.path("file");
@@ -385,4 +401,15 @@ fn check_config_lists_effects_and_all_errors_without_passwords_or_changes() {
     fs::write(&file, "requirepass = 'hunter2'\n\nreplicas = 9\nzon = 'a'").unwrap();
     check(&file, 2, &[":1: requirepass", ":3: `9`", ":4: unknown key"]);
     check(&machine.path("none"), 1, &["cannot read"]);
+}
+
+#[test]
+fn a_minor_directive_warns_that_it_selects_the_defaults_of_redis() {
+    let mut cluster = Cluster::new(0);
+    for (node, further) in ["--hz=10", "--appendonly=no"].into_iter().enumerate() {
+        let folder = cluster.dir().join(format!("data-{node}")).display().to_string();
+        cluster.add_node(&["--data-dir", &folder, "--loglevel", "notice", further]);
+        wait_until("a later line", TIMEOUT, || cluster.log(node).contains("data folder in use"));
+        assert_eq!(cluster.log(node).contains("To set only the level, use --log."), node == 0);
+    }
 }
