@@ -95,6 +95,7 @@ spec:
           image: hoard:0.1.3
           args: [node]
           env:
+            # Includes IPv6 if the advertised address is of that family.
             - {name: HOARD_LISTEN, value: "0.0.0.0:6379"}
             # Required, because the node listens on all addresses.
             - name: HOARD_ADVERTISE

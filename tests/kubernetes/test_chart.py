@@ -165,6 +165,20 @@ class ChartTest(unittest.TestCase):
         command = find_all(objects["Job/cache-scatterhoard-restore"], "command")[0]
         self.assertEqual(container.expand(command[-1], {"HOARD_HTTP": "wrong"}), values["restore"]["from"])
 
+    def test_a_pod_with_an_ipv6_address_listens_there(self) -> None:
+        config = self.folder / "empty.toml"
+        config.touch()
+        for name in ["sentinel", "everything"]:
+            variables = self.node_environment(render(*VALUES[name])) | {"HOARD_ADVERTISE": "2001:db8::1"}
+            for others, expected in [
+                ({}, {"6379", "7379", "8379", "16379", "26379"}),
+                ({"HOARD_HTTP": "127.0.0.1:8379"}, {"6379", "7379", "16379", "26379"}),
+                ({"HOARD_ADVERTISE_HTTP": "192.0.2.1:80"}, {"6379", "7379", "16379", "26379"}),
+                ({"HOARD_ADVERTISE": "::1"}, set()),
+            ]:
+                summary = self.run_hoard(variables | others, "check-config", str(config))
+                self.assertEqual(set(re.findall(r"\[::\]:(\d+)", summary)), expected, others)
+
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {
             "image.repository=": "image.repository is not set",

@@ -243,6 +243,7 @@ pub(crate) fn config(mut settings: NodeSettings) -> Result<Config, SettingsError
     }
     set_listen_addresses(&mut config, &settings.ports)?;
     set_advertised_addresses(&mut config, settings.ports)?;
+    listen_in_advertised_family(&mut config);
     if let Some(path) = settings.secret_file {
         config.secret = Some(read_secret("secret-file", path)?);
     }
@@ -315,6 +316,31 @@ fn set_advertised_addresses(config: &mut Config, ports: Ports) -> Result<(), Set
             .is_unspecified()
     });
     unspecified.map_or(Ok(()), |(address, _)| Err(SettingsError::AdvertiseMissing { address }))
+}
+
+/// Replaces `0.0.0.0` by `[::]`, which includes it, for each port that others are told to reach over IPv6. A manifest cannot
+/// know the family of its pod's address.
+fn listen_in_advertised_family(config: &mut Config) {
+    // With further listeners, each family has its own socket. And a change in DNS must not open a port.
+    if !config.listeners.is_empty() || config.advertise_name.is_some() {
+        return;
+    }
+    let is_ipv6 = |ip: IpAddr| ip.to_canonical().is_ipv6() && !ip.is_loopback();
+    if !config.advertise.is_some_and(is_ipv6) {
+        return;
+    }
+    let ports = [
+        (&mut config.listen, config.advertise_listen),
+        (&mut config.any_key, config.advertise_any_key),
+        (&mut config.http, config.advertise_http),
+        (&mut config.peer, None),
+    ];
+    let sentinel = config.sentinel.as_mut().map(|addr| (addr, config.advertise_any_key));
+    for (addr, advertised) in ports.into_iter().chain(sentinel) {
+        if addr.ip().is_unspecified() && advertised.is_none_or(|it| is_ipv6(it.ip())) {
+            addr.set_ip(Ipv6Addr::UNSPECIFIED.into());
+        }
+    }
 }
 
 fn resolve(flag: &'static str, host: &Host, like: IpAddr) -> Result<IpAddr, SettingsError> {
