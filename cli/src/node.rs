@@ -226,6 +226,11 @@ fn warn_of_settings(config: &Config, state_dir: Option<&Path>) {
     if let Some(warning) = config.secret.as_ref().and_then(Secret::warning) {
         warn!("{warning}");
     }
+    if config.requirepass.as_ref().is_some_and(|it| it.ends_with(['\n', '\r'])) {
+        warn!(
+            "the password (--requirepass) ends with a line break, which clients must send too; `echo` without -n adds one"
+        );
+    }
     if state_dir.is_none() && !config.exclusive_name && config.data_dir.is_none() {
         warn!(
             "no directory for the state file (--state-dir): after a restart this node may not find its cluster"

@@ -50,6 +50,7 @@ persistence:
 auth:
   # While a change replaces the pods, each accepts either the old or the new password.
   password: ""
+  # A line break at the end of its value is part of the password.
   existingSecret: ""
   existingSecretPasswordKey: password
 

@@ -179,6 +179,14 @@ class ChartTest(unittest.TestCase):
                 summary = self.run_hoard(variables | others, "check-config", str(config))
                 self.assertEqual(set(re.findall(r"\[::\]:(\d+)", summary)), expected, others)
 
+    def test_the_node_warns_of_a_secret_that_ends_with_a_line_break(self) -> None:
+        # The start fails after the warnings, because the data folder is a file.
+        command = [os.environ["HOARD_BIN"], "node", "--data-dir", __file__]
+        for password, is_expected in {"secret\n": True, "secret": False}.items():
+            variables = {"HOARD_REQUIREPASS": password, "HOARD_STATE_DIR": str(self.folder)}
+            result = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60, check=False)
+            self.assertEqual("ends with a line break" in result.stderr, is_expected, result.stderr)
+
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {
             "image.repository=": "image.repository is not set",
