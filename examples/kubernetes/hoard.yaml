@@ -63,7 +63,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: hoard}
     spec:
-      # Longer than HOARD_LEAVE_TIMEOUT.
+      # Longer than preStop and HOARD_LEAVE_TIMEOUT together.
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -143,6 +143,8 @@ spec:
           resources:
             requests: {cpu: "1", memory: 2100Mi}
             limits: {memory: 2100Mi}
+          # The Service sends new connections to a terminating pod until each machine has learned of its end.
+          lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
           # Passed once, when the cluster is complete again. Until then an update does not go on to the next pod.
           # As the readinessProbe, this path would take all pods out of service when one fails.
           startupProbe:

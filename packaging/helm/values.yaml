@@ -94,7 +94,7 @@ sentinel:
 # any-key port, add {name: HOARD_ANY_KEY_ORDER, value: strict}.
 extraEnv: []
 
-# A terminating node may use all but 10 seconds of this to hand over its data.
+# A terminating node serves for 5 more seconds. It may then use all but the last 5 seconds to hand over its data.
 # Raise it if a node without a volume has more than some GB: it sends 100 MB/s.
 terminationGracePeriodSeconds: 60
 

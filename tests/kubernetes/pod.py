@@ -123,8 +123,12 @@ class Pod:
                 is_alive = self.probe("livenessProbe")
                 assert is_alive or self.is_deleted.is_set(), f"{self.name} fails its livenessProbe"
         self.report("Running")
+        deadline = time.monotonic() + self.manifest["spec"]["terminationGracePeriodSeconds"]
+        hook = self.container.get("lifecycle", {}).get("preStop")
+        if hook and self.stop_signal == signal.SIGTERM:
+            subprocess.run(["sh", self.folder / "enter", *hook["exec"]["command"]], check=True)
         process.send_signal(self.stop_signal)
-        process.wait(self.manifest["spec"]["terminationGracePeriodSeconds"])
+        process.wait(deadline - time.monotonic())
 
     def probe(self, kind: str) -> bool:
         """Runs the probe if it is due. Returns true if it has succeeded, and not failed too often since."""

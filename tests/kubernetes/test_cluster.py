@@ -13,6 +13,7 @@ import signal
 import socket
 import statistics
 import subprocess
+import threading
 import unittest
 from collections.abc import Iterator
 from pathlib import Path
@@ -98,6 +99,27 @@ def deleted(names: list[str], stop_signal: signal.Signals) -> Iterator[None]:
         yield
     finally:
         shell("kubectl taint nodes --all lost-")
+
+
+@contextlib.contextmanager
+def refused_connections(service: str) -> Iterator[list[str]]:
+    """Collects the addresses that refuse a client. Like kube-proxy, it learns of changes of the Service with a delay."""
+    refused: list[str] = []
+    is_stopped = threading.Event()
+
+    def connect() -> None:
+        while (addresses := kubelet.hosts[service]) and not is_stopped.wait(1):
+            for address in addresses:
+                try:
+                    socket.create_connection((address, 7379), timeout=5).close()
+                except OSError:
+                    refused.append(address)
+
+    kubelet.start_thread(connect)
+    try:
+        yield refused
+    finally:
+        is_stopped.set()
 
 
 class ClusterTest(unittest.TestCase):
@@ -304,8 +326,10 @@ class ChartTest(ClusterTest):
         values = "persistence.mode=always,cluster.minReplicas=1,users.acl=user shop on >secret ~* +@all"
         refusal = self.refused(values, "ACL LOAD")
         shell(commands_in(refusal))
-        self.upgrade(f"{values},{confirmation_in(refusal)}")
-        self.verify("change the mode, the minimum and the users")
+        with refused_connections(self.name) as refused:
+            self.upgrade(f"{values},{confirmation_in(refusal)}")
+            self.verify("change the mode, the minimum and the users")
+        self.assertEqual(refused, [])
         # The confirmation is still among the values, but has expired.
         self.refused("resources.limits.memory=1Gi", "To confirm")
         self.assertEqual(self.status()["persistence"]["mode"], "always")

@@ -141,6 +141,7 @@ spec:
         - {name: sentinel, containerPort: 26379}
         {{- end }}
       resources: {{- toYaml $resources | nindent 8 }}
+      lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
       startupProbe:
         httpGet: {path: "/ready?cluster", port: http}
         periodSeconds: 2
