@@ -187,6 +187,11 @@ class ChartTest(unittest.TestCase):
             result = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60, check=False)
             self.assertEqual("ends with a line break" in result.stderr, is_expected, result.stderr)
 
+    def test_a_request_may_equal_its_limit_in_another_unit(self) -> None:
+        resources = {"requests": {"cpu": "700m", "memory": 2**31}, "limits": {"cpu": 0.7, "memory": "2Gi"}}
+        (pod,) = pod_templates(render(f"--set-json=resources={json.dumps(resources)}"))
+        self.assertEqual(find_all(pod, "resources"), [resources])
+
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {
             "image.repository=": "image.repository is not set",
@@ -198,6 +203,9 @@ class ChartTest(unittest.TestCase):
             "resources.limits.memory=2gb": "memory",
             "resources.limits.memory=256Mi": "Set at least 320Mi",
             "resources.limits.memory=8Gi": "Set at least 14Gi",
+            "resources.limits.cpu=500m": "resources.requests.cpu (1) is above its limit (500m)",
+            "resources.requests.memory=4Gi": "raise resources.limits.memory",
+            "backup.enabled=true,backup.resources.limits.memory=128M": "backup.resources.requests.memory (128Mi)",
             f"fullnameOverride={'a' * 46}": "at most 45",
             "auth.password=a,auth.existingSecret=b": "auth.password and auth.existingSecret",
             "users.acl=a,users.existingSecret=b": "users.acl and users.existingSecret",

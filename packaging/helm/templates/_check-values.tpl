@@ -23,6 +23,20 @@
   {{- $errors = append $errors "resources.limits.memory leaves too little for keys: the process itself needs 256Mi. Set at least 320Mi." }}
 {{- end }}
 
+{{- /* Helm merges these with the defaults. Up to 1.33, Kubernetes accepts a StatefulSet whose pods it then refuses. */}}
+{{- $containers := dict "resources" $values.resources }}
+{{- if or $values.backup.enabled $values.restore.from }}
+  {{- $_ := set $containers "backup.resources" ($values.backup.resources | default dict) }}
+{{- end }}
+{{- range $path, $resources := $containers }}
+  {{- range $kind, $request := $resources.requests }}
+    {{- $limit := get ($resources.limits | default dict) $kind }}
+    {{- if and $request $limit (gt (include "hoard.number" $request | float64) (include "hoard.number" $limit | float64)) }}
+      {{- $errors = append $errors (printf "%s.requests.%s (%v) is above its limit (%v), so Kubernetes would create no pod. Lower it, or raise %s.limits.%s." $path $kind $request $limit $path $kind) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- $sizeMin := add (mul 3 $maxmemory) 1024 }}
 {{- if and $values.persistence.enabled (lt (include "hoard.mebibytes" $values.persistence.size | int) $sizeMin) }}
   {{- $errors = append $errors (printf "persistence.size is too small for resources.limits.memory=%s: a full disk rejects writes. Set at least %dGi." $values.resources.limits.memory (div (add $sizeMin 1023) 1024)) }}
