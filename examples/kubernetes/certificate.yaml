@@ -12,10 +12,10 @@ metadata: {name: hoard-ca}
 spec:
   isCA: true
   commonName: hoard-ca
-  # Ten years: clients have a copy of it.
+  # Ten years, and the same key after a renewal: clients have a copy of it.
   duration: 87600h
   secretName: hoard-ca
-  privateKey: {algorithm: ECDSA, size: 256}
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {name: hoard-self-signed}
 ---
 apiVersion: cert-manager.io/v1
@@ -30,7 +30,14 @@ metadata: {name: hoard}
 spec:
   secretName: hoard-tls
   commonName: hoard
-  dnsNames: [hoard, hoard.default.svc, hoard.default.svc.cluster.local, "*.hoard-pods.default.svc", localhost]
+  dnsNames:
+    - hoard
+    - hoard.default
+    - hoard.default.svc
+    - hoard.default.svc.cluster.local
+    - "*.hoard-pods.default.svc"
+    - "*.hoard-pods.default.svc.cluster.local"
+    - localhost
   # For `kubectl exec` and `kubectl port-forward`.
   ipAddresses: [127.0.0.1]
   privateKey: {algorithm: ECDSA, size: 256}

@@ -184,7 +184,10 @@ spec:
   # For a cache in memory only, remove this, HOARD_DATA_DIR and the mount `data`.
   # An existing StatefulSet cannot get this by `kubectl apply`: see docs/operate/kubernetes.md.
   volumeClaimTemplates:
-    - metadata: {name: data}
+    # Kubernetes would add the first two fields, which Argo CD then reports as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
         # At least three times HOARD_MAXMEMORY, and 1 GiB.

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 import tempfile
 import tomllib
@@ -80,6 +81,13 @@ def stateful_set(objects: dict[str, Object]) -> Object:
     return found
 
 
+def immutable_fields(objects: dict[str, Object]) -> Object:
+    """Returns the StatefulSet without its pod, and with the type that Kubernetes gives to each claim."""
+    spec = stateful_set(objects)["spec"]
+    claims = [{"apiVersion": "v1", "kind": "PersistentVolumeClaim"} | it for it in spec.get("volumeClaimTemplates", [])]
+    return spec | {"template": None, "volumeClaimTemplates": claims}
+
+
 class ChartTest(unittest.TestCase):
     maxDiff = None
 
@@ -136,6 +144,9 @@ class ChartTest(unittest.TestCase):
     def test_the_values_of_release_8e669a8_keep_their_effect(self) -> None:
         archive = subprocess.check_output(["git", "archive", "8e669a8:packaging/helm"], cwd=ROOT)
         subprocess.run(["tar", "--extract"], input=archive, cwd=self.folder, check=True)
+        # `helm upgrade --reuse-values` also keeps the defaults of the released chart.
+        reused = shutil.copytree(CHART, Path(self.enterContext(tempfile.TemporaryDirectory())) / "chart")
+        shutil.copy(self.folder / "values.yaml", reused)
         defaults = {"default": ["--set=image.tag=0.1.2,auth.password=recorded"]}
         for name, values in (RELEASED_VALUES | defaults).items():
             with self.subTest(name):
@@ -144,8 +155,9 @@ class ChartTest(unittest.TestCase):
                 found = fields(current)
                 changed = {path: (it, found.get(path)) for path, it in promised.items() if found.get(path) != it}
                 self.assertEqual(changed, {})
+                self.assertEqual(find_all(render(*values, chart=reused), "spec"), find_all(current, "spec"))
                 # Kubernetes also refuses additions to these fields.
-                self.assertEqual(*(stateful_set(it)["spec"] | {"template": None} for it in [released, current]))
+                self.assertEqual(immutable_fields(released), immutable_fields(current))
 
     def test_maxmemory_follows_from_the_memory_limit(self) -> None:
         for memory, expected in {"2100Mi": "1024mb", "1.5Gi": "711mb", "4G": "1976mb", "1Ti": "582400mb"}.items():
@@ -191,6 +203,14 @@ class ChartTest(unittest.TestCase):
         resources = {"requests": {"cpu": "700m", "memory": 2**31}, "limits": {"cpu": 0.7, "memory": "2Gi"}}
         (pod,) = pod_templates(render(f"--set-json=resources={json.dumps(resources)}"))
         self.assertEqual(find_all(pod, "resources"), [resources])
+
+    def test_the_certificates_of_the_example_agree_with_the_chart(self) -> None:
+        example = parse((ROOT / "examples/kubernetes/certificate.yaml").read_text())
+        chart = render("--namespace=default", "--set=fullnameOverride=hoard,tls.enabled=true,tls.certManager.enabled=true")
+        for names in find_all([example, chart], "dnsNames"):
+            names.sort()
+        for name, it in example.items():
+            self.assertEqual(it["spec"], chart[name]["spec"])
 
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {
@@ -266,8 +286,7 @@ class ChartTest(unittest.TestCase):
 
     def test_the_example_keeps_the_immutable_fields_of_release_5a03514(self) -> None:
         released = subprocess.check_output(["git", "show", f"5a03514:{EXAMPLE}"], cwd=ROOT, text=True)
-        specs = [parse(it)["StatefulSet/hoard"]["spec"] for it in [released, (ROOT / EXAMPLE).read_text()]]
-        self.assertEqual(*(spec | {"template": None} for spec in specs))
+        self.assertEqual(immutable_fields(parse(released)), immutable_fields(parse((ROOT / EXAMPLE).read_text())))
 
 
 if __name__ == "__main__":

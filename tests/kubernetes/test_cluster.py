@@ -179,9 +179,9 @@ class ClusterTest(unittest.TestCase):
 
 
 class ChartTest(ClusterTest):
-    def install(self, release: str, values: str) -> str:
+    def install(self, release: str, values: str, chart: str | Path = CHART) -> str:
         self.release, self.name = release, f"{release}-scatterhoard"
-        return shell(f"helm install {release} {CHART} --set image.repository=hoard,{values}")
+        return shell(f"helm install {release} '{chart}' --set image.repository=hoard,{values}")
 
     def upgrade_command(self, values: str) -> str:
         return f"helm upgrade {self.release} {CHART} --reuse-values --set '{values}'"
@@ -216,14 +216,16 @@ class ChartTest(ClusterTest):
 
     def test_a_release_keeps_its_keys_from_installation_to_restore(self) -> None:
         backups = "backup.enabled=true,backup.existingClaim=backups,backup.keep=2"
-        notes = self.install("cache", f"image.tag={RELEASED},{backups}")
-        self.assertIn("redis://cache-scatterhoard.default.svc:7379", notes)
+        shell(f"git archive --prefix=released/ 8e669a8:{CHART} | tar --extract --directory '{OUT}'")
+        # With --reuse-values, all upgrades of this release lack the values that were added since.
+        self.install("cache", f"image.tag={RELEASED},{backups}", OUT / "released")
         self.start_writer()
-        printed = shell(re.search(r"export REDISCLI_AUTH=.*", notes)[0] + '; echo -n "$REDISCLI_AUTH"')
-        self.assertEqual(printed, self.writer.client.options["password"])
         self.verify(f"install {RELEASED}")
 
-        self.upgrade("image.tag=")
+        notes = self.upgrade("image.tag=")
+        self.assertIn("redis://cache-scatterhoard.default.svc:7379", notes)
+        printed = shell(re.search(r"export REDISCLI_AUTH=.*", notes)[0] + '; echo -n "$REDISCLI_AUTH"')
+        self.assertEqual(printed, self.writer.client.options["password"])
         self.verify("update")
         self.assertEqual({it["version"][: len(VERSION)] for it in self.status()["members"]}, {VERSION})
         self.hoard("upgrade")

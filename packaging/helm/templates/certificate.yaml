@@ -15,10 +15,10 @@ metadata: {{- include "hoard.metadata" (dict "root" . "suffix" "-ca") | nindent 
 spec:
   isCA: true
   commonName: {{ quote $authority }}
-  # Ten years: clients have a copy of it.
+  # Ten years, and the same key after a renewal: clients have a copy of it.
   duration: 87600h
   secretName: {{ quote $authority }}
-  privateKey: {algorithm: ECDSA, size: 256}
+  privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Never}
   issuerRef: {name: {{ print $name "-self-signed" | quote }}}
 ---
 apiVersion: cert-manager.io/v1
@@ -41,6 +41,9 @@ spec:
     - {{ printf "*.%s-pods.%s.svc" $name .Release.Namespace | quote }}
     # For `kubectl port-forward`.
     - localhost
+    # The other forms of the names of the Service and the pods.
+    - {{ print $name "." .Release.Namespace | quote }}
+    - {{ printf "*.%s-pods.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain | quote }}
   ipAddresses: [127.0.0.1]
   privateKey: {algorithm: ECDSA, size: 256}
   issuerRef: {{- .Values.tls.certManager.issuerRef | default (dict "name" $authority) | toYaml | nindent 4 }}

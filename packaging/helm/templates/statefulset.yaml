@@ -19,7 +19,10 @@ spec:
   template: {{- include "hoard.pod" . | nindent 4 }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    # Kubernetes would add the first two fields, which Argo CD then reports as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: {{ .Values.persistence.size | quote }}}}
