@@ -184,6 +184,30 @@ groups:
             Acknowledged writes that only the failed nodes had are lost, and clients may read older values. For the
             partitions and the time, search the log of this node for "recover" (journalctl -u hoard).
 
+      # For the CronJob of the Helm chart; needs kube-state-metrics. Its last Job has not succeeded, or the next one is
+      # overdue. The ServiceMonitor of the chart names the scrape job hoard/NAMESPACE/NAME.
+      - alert: HoardBackupMissing
+        expr: >-
+          max by (namespace, cronjob) (
+            (
+              kube_cronjob_status_last_schedule_time
+              unless kube_cronjob_status_last_successful_time >= kube_cronjob_status_last_schedule_time
+              or kube_cronjob_next_schedule_time < time()
+            )
+            unless time() - kube_cronjob_status_last_successful_time < 600
+          )
+          and on (namespace, cronjob) label_replace(
+            label_replace(up{job=~"hoard/.+/.+"}, "namespace", "$1", "job", "hoard/(.+)/.+"),
+            "cronjob", "$1-backup", "job", "hoard/.+/(.+)"
+          )
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: 'A backup of {{ $labels.namespace }}/{{ $labels.cronjob }} is two hours late'
+          description: >-
+            A restore would lack the writes since the last backup. For its Jobs, whose logs and events have the cause,
+            run: kubectl -n {{ $labels.namespace }} describe cronjob {{ $labels.cronjob }}
+
       - alert: HoardDatabaseWritesDelayed
         expr: max by (job, queue) (hoard_queue_oldest_seconds) > 300
         for: 5m

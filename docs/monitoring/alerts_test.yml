@@ -240,3 +240,33 @@ tests:
           - {labels: '{alertname="HoardDiskBehind", instance="b"}', value: 1}
           - {labels: '{alertname="HoardDiskErrors", instance="b"}', value: 1}
           - {labels: '{alertname="HoardFilesDamaged", instance="b"}', value: 1}
+
+  # A backup is due at second 60. That of `busy` starts again whenever one has ended. `foreign` is no cluster.
+  - name: backups that fail, have never worked, or do not start
+    interval: 1m
+    input_series:
+      - {series: 'up{job="hoard/a/good"}', values: '1x180'}
+      - {series: 'kube_cronjob_status_last_schedule_time{namespace="a", cronjob="good-backup"}', values: '60x180'}
+      - {series: 'kube_cronjob_status_last_successful_time{namespace="a", cronjob="good-backup"}', values: '0x30 1800x149'}
+      - {series: 'kube_cronjob_next_schedule_time{namespace="a", cronjob="good-backup"}', values: '86460x180'}
+      - {series: 'up{job="hoard/a/busy"}', values: '1x180'}
+      - {series: 'kube_cronjob_status_last_schedule_time{namespace="a", cronjob="busy-backup"}', values: '60+60x180'}
+      - {series: 'kube_cronjob_status_last_successful_time{namespace="a", cronjob="busy-backup"}', values: '0+60x180'}
+      - {series: 'up{job="hoard/a/fails"}', values: '1x180'}
+      - {series: 'kube_cronjob_status_last_schedule_time{namespace="a", cronjob="fails-backup"}', values: '60x180'}
+      - {series: 'kube_cronjob_status_last_successful_time{namespace="a", cronjob="fails-backup"}', values: '0x180'}
+      - {series: 'up{job="hoard/a/never"}', values: '1x180'}
+      - {series: 'kube_cronjob_status_last_schedule_time{namespace="a", cronjob="never-backup"}', values: '60x180'}
+      - {series: 'up{job="hoard/a/blocked"}', values: '1x180'}
+      - {series: 'kube_cronjob_next_schedule_time{namespace="a", cronjob="blocked-backup"}', values: '60x180'}
+      - {series: 'up{job="hoard/a/new"}', values: '1x180'}
+      - {series: 'kube_cronjob_next_schedule_time{namespace="a", cronjob="new-backup"}', values: '86460x180'}
+      - {series: 'kube_cronjob_status_last_schedule_time{namespace="a", cronjob="foreign-backup"}', values: '60x180'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 1h, exp_samples: []}
+      - expr: sum by (alertname, cronjob) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="HoardBackupMissing", cronjob="fails-backup"}', value: 1}
+          - {labels: '{alertname="HoardBackupMissing", cronjob="never-backup"}', value: 1}
+          - {labels: '{alertname="HoardBackupMissing", cronjob="blocked-backup"}', value: 1}

@@ -153,6 +153,8 @@ backup:
   schedule: "0 3 * * *"
   # The number of backups to keep.
   keep: 7
+  # A Job is stopped after this time. One that hangs, or cannot mount its volumes, blocks the next ones until then.
+  deadlineSeconds: 43200
   # If `default` may not make backups or restore: another user, and a Secret with its password in the key `password`.
   user: ""
   existingSecret: ""

@@ -19,6 +19,7 @@ ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "packaging/helm"
 EXAMPLE = "examples/kubernetes/hoard.yaml"
 EVERYTHING = ROOT / "tests/kubernetes/everything.yaml"
+BACKUPS = "--set=backup.enabled=true,backup.existingClaim=backups"
 RELEASED_VALUES = {
     f"0.1.2 {name}": [f"--values={ROOT}/tests/recorded/0.1.2/chart/{name}.yaml"]
     for name in ["generated-secrets", "existing-secrets"]
@@ -211,6 +212,11 @@ class ChartTest(unittest.TestCase):
             names.sort()
         for name, it in example.items():
             self.assertEqual(it["spec"], chart[name]["spec"])
+
+    def test_a_backup_has_a_deadline_and_the_name_that_its_alert_expects(self) -> None:
+        objects = render(BACKUPS, "--set=metrics.serviceMonitor.enabled=true,backup.deadlineSeconds=60", "-n=shop")
+        self.assertEqual(find_all(objects, "replacement"), ["hoard/shop/cache-scatterhoard"])
+        self.assertEqual(find_all(objects["CronJob/cache-scatterhoard-backup"], "activeDeadlineSeconds"), [60])
 
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {

@@ -7,5 +7,7 @@ spec:
   schedule: {{ .Values.backup.schedule | quote }}
   concurrencyPolicy: Forbid
   jobTemplate:
-    spec: {{- include "hoard.job" (dict "root" . "script" "backup" "retries" 3 "backups" $arguments) | nindent 6 }}
+    spec:
+      activeDeadlineSeconds: {{ .Values.backup.deadlineSeconds | default 43200 | int }}
+      {{- include "hoard.job" (dict "root" . "script" "backup" "retries" 3 "backups" $arguments) | nindent 6 }}
 {{- end }}
