@@ -73,6 +73,13 @@ tls:
   # A Secret with tls.crt, tls.key and ca.crt. The certificate needs the names NAME.NAMESPACE.svc and
   # *.NAME-pods.NAMESPACE.svc, where NAME is RELEASE-scatterhoard or fullnameOverride.
   existingSecret: ""
+  # The name that Jobs, Prometheus and commands in the pods expect in the certificate. Default: NAME.NAMESPACE.svc.
+  serverName: ""
+  # true if they are to trust the authorities of their system. The Secret then needs no ca.crt.
+  publicAuthority: false
+  # A Secret with their tls.crt and tls.key, if extraEnv has HOARD_TLS_CLIENT_CA. Without it, Jobs and commands present the
+  # certificate of the nodes, and Prometheus has none.
+  clientSecret: ""
   certManager:
     enabled: false
     # An issuer that provides ca.crt. Default: a new private authority.

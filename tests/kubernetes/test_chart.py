@@ -20,6 +20,7 @@ CHART = ROOT / "packaging/helm"
 EXAMPLE = "examples/kubernetes/hoard.yaml"
 EVERYTHING = ROOT / "tests/kubernetes/everything.yaml"
 BACKUPS = "--set=backup.enabled=true,backup.existingClaim=backups"
+CLIENT_CA = "--set=extraEnv[0].name=HOARD_TLS_CLIENT_CA,extraEnv[0].value=/etc/hoard-tls/ca.crt"
 RELEASED_VALUES = {
     f"0.1.2 {name}": [f"--values={ROOT}/tests/recorded/0.1.2/chart/{name}.yaml"]
     for name in ["generated-secrets", "existing-secrets"]
@@ -36,6 +37,10 @@ VALUES = RELEASED_VALUES | {
         "--set=peers.existingSecret=mine,peers.key=old,peers.otherKey=new,tls.enabled=true,tls.existingSecret=mine",
     ],
     "nulls": ["--set=podAnnotations=null,podLabels=null,affinity=null,extraEnv=null,podSecurityContext.runAsUser=null"],
+    "public authority": [
+        "--set=tls.enabled=true,tls.existingSecret=mine,tls.publicAuthority=true,tls.serverName=cache.example.com",
+        "--set=tls.clientSecret=mine,metrics.serviceMonitor.enabled=true",
+    ],
     "issuer": ["--set=tls.enabled=true,tls.certManager.enabled=true,tls.certManager.issuerRef.name=ours"],
 }
 
@@ -54,6 +59,17 @@ def render(*arguments: str, release: str = "cache", chart: Path = CHART) -> dict
     result = helm("template", release, *arguments, chart=chart)
     assert result.returncode == 0, result.stderr
     return parse(result.stdout)
+
+
+def notes(*arguments: str) -> str:
+    result = helm("install", "cache", "--dry-run=client", *arguments)
+    assert result.returncode == 0, result.stderr
+    return result.stdout.partition("\nNOTES:\n")[2]
+
+
+def backup_environment(objects: dict[str, Object]) -> dict[str, str]:
+    (pod,) = find_all(objects["CronJob/cache-scatterhoard-backup"], "template")
+    return container.environment(pod | {"metadata": {"name": "job"}}, "", lambda name: objects[f"Secret/{name}"])
 
 
 def pod_templates(objects: dict[str, Object]) -> list[Object]:
@@ -217,6 +233,41 @@ class ChartTest(unittest.TestCase):
         objects = render(BACKUPS, "--set=metrics.serviceMonitor.enabled=true,backup.deadlineSeconds=60", "-n=shop")
         self.assertEqual(find_all(objects, "replacement"), ["hoard/shop/cache-scatterhoard"])
         self.assertEqual(find_all(objects["CronJob/cache-scatterhoard-backup"], "activeDeadlineSeconds"), [60])
+
+    def test_a_backup_has_the_password_of_default_or_helm_warns(self) -> None:
+        for line, expected in {
+            "user defaults on >other": "chart",
+            "user default on >own ~* &* +@all": "own",
+            "user default on >own >chart ~* &* +@all": "chart",
+            "user default on >a resetpass >b >own <b allkeys allcommands\r": "own",
+            "user default on nopass ~* +@all": "chart",
+            f"user default on #{'a' * 64} ~* +@all": None,
+            "user default on >own ~* +@all -@admin": None,
+            "user default off": None,
+        }.items():
+            with self.subTest(line):
+                values = [BACKUPS, "--set=auth.password=chart", f"--set-literal=users.acl=# user default on >no\n{line}"]
+                self.assertEqual("Set backup.user" in notes(*values), expected is None)
+                if expected:
+                    self.assertEqual(backup_environment(render(*values))["HOARD_REQUIREPASS"], expected)
+
+    def test_commands_present_a_certificate_only_if_the_nodes_demand_one(self) -> None:
+        ours = "/etc/hoard-client/tls.crt"
+        for (name, value), expected in {
+            ("HOARD_TLS_AUTH_CLIENTS", "required"): [ours, ours],
+            ("HOARD_TLS_AUTH_CLIENTS", "optional"): [],
+            ("HOARD_CERT", "/own"): ["/own", ours],
+        }.items():
+            variable = f"--set=extraEnv[1].name={name},extraEnv[1].value={value}"
+            found = fields(render(BACKUPS, *VALUES["issuer"], CLIENT_CA, variable))
+            self.assertEqual([it for path, it in found.items() if path.endswith(".HOARD_CERT.value")], expected)
+
+    def test_a_certificate_of_a_public_authority_needs_no_internal_name_and_no_ca_file(self) -> None:
+        objects = render(BACKUPS, *VALUES["public authority"])
+        self.assertNotIn("ca.crt", json.dumps(objects))
+        self.assertEqual(backup_environment(objects)["HOARD_SNI"], "cache.example.com")
+        self.assertEqual(find_all(objects, "serverName"), ["cache.example.com"])
+        self.assertEqual(find_all(objects, "keySecret"), [{"name": "mine", "key": "tls.key"}])
 
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {

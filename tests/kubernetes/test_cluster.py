@@ -181,7 +181,7 @@ class ClusterTest(unittest.TestCase):
 class ChartTest(ClusterTest):
     def install(self, release: str, values: str, chart: str | Path = CHART) -> str:
         self.release, self.name = release, f"{release}-scatterhoard"
-        return shell(f"helm install {release} '{chart}' --set image.repository=hoard,{values}")
+        return shell(f"helm install {release} '{chart}' --set 'image.repository=hoard,{values}'")
 
     def upgrade_command(self, values: str) -> str:
         return f"helm upgrade {self.release} {CHART} --reuse-values --set '{values}'"
@@ -263,9 +263,13 @@ class ChartTest(ClusterTest):
         print(f"  restore: {len(numbers)} writes kept", flush=True)
 
     def test_a_single_node_with_tls_grows_and_gets_volumes(self) -> None:
-        create_secret("tls", container.certificate("*.default.svc", OUT))
+        create_secret("tls", container.certificate("cache.example.com", OUT))
         tls = {"port": 6379, "ssl": True, "ssl_ca_certs": OUT / "ca.crt", "ssl_check_hostname": False}
-        values = "standalone=true,tls.enabled=true,tls.existingSecret=tls,backup.existingClaim=backups"
+        tls |= {"ssl_certfile": OUT / "tls.crt", "ssl_keyfile": OUT / "tls.key"}
+        values = (
+            "standalone=true,tls.enabled=true,tls.existingSecret=tls,tls.serverName=cache.example.com,"
+            "extraEnv[0].name=HOARD_TLS_CLIENT_CA,extraEnv[0].value=/etc/hoard-tls/ca.crt,backup.existingClaim=backups"
+        )
         self.install("small", f"{values},replicaCount=1,cluster.minReplicas=1,persistence.enabled=false")
         self.start_writer(**tls)
         self.verify("one node")
@@ -281,7 +285,8 @@ class ChartTest(ClusterTest):
         self.delete_pods(self.pod_names(3))
         self.verify("delete all pods")
         numbers = list(self.writer.acknowledged)
-        self.restore("small-copy", f"{values},{self.back_up('encrypted')[0]}", numbers, **tls)
+        values += f",{self.back_up('encrypted')[0]},users.acl=user default on >own ~* &* +@all"
+        self.restore("small-copy", values, numbers, password="own", **tls)
 
     def test_changes_are_refused_with_steps_that_work(self) -> None:
         storage_class = {"metadata": {"name": "expandable"}, "provisioner": "test", "allowVolumeExpansion": True}
@@ -305,6 +310,7 @@ class ChartTest(ClusterTest):
             "maxmemoryPolicy=volatile-lru": "evicts keys that noeviction keeps",
             "tls.enabled=true,tls.existingSecret=other": "tls.mode=optional",
             "restore.from=a,backup.existingClaim=backups": "only to `helm install`",
+            "tls.enabled=true,tls.existingSecret=other,tls.clientSecret=missing": "does not exist",
             "auth.existingSecret=missing": "does not exist",
             "auth.existingSecret=strict-scatterhoard": "Helm would then delete",
             "peers.existingSecret=other": "would reject each other",

@@ -185,6 +185,11 @@
     {{- end }}
   {{- end }}
 {{- end }}
+{{- with $values.tls.clientSecret }}
+  {{- if not (lookup "v1" "Secret" $namespace .) }}
+    {{- include "hoard.refuse" (list $ (printf "tls.clientSecret names the Secret %s, which does not exist, so a replaced pod would not start. Create it first." .)) }}
+  {{- end }}
+{{- end }}
 
 {{- $password := .newEnv.HOARD_REQUIREPASS }}
 {{- if and (deepEqual $password .oldEnv.HOARD_REQUIREPASS) (not $values.auth.existingSecret) (not $values.auth.password) }}

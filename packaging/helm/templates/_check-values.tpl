@@ -55,8 +55,8 @@
 {{- $sources := list $values.tls.existingSecret $values.tls.certManager.enabled | compact | len }}
 {{- if and $values.tls.enabled (ne $sources 1) }}
   {{- $errors = append $errors "tls.enabled needs one source of the certificate. Set either tls.existingSecret or tls.certManager.enabled=true." }}
-{{- else if and $sources (not $values.tls.enabled) }}
-  {{- $errors = append $errors "tls.existingSecret and tls.certManager.enabled have no effect without tls.enabled=true. Set it, or remove them." }}
+{{- else if and (or $sources $values.tls.clientSecret) (not $values.tls.enabled) }}
+  {{- $errors = append $errors "tls.existingSecret, tls.clientSecret and tls.certManager.enabled have no effect without tls.enabled=true. Set it, or remove them." }}
 {{- end }}
 
 {{- if and (or $values.backup.enabled $values.restore.from) (not $values.backup.existingClaim) }}

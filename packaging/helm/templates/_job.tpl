@@ -4,6 +4,8 @@ Arguments: root; script, its name; retries; and `backups`, the arguments of a sc
 */}}
 {{- define "hoard.job" -}}
 {{- $values := .root.Values }}
+{{- $hasAuthority := and $values.tls.enabled (not $values.tls.publicAuthority) }}
+{{- $clientSecret := include "hoard.clientSecret" .root }}
 {{- $command := list "sh" "-c" (printf "files/%s.sh" .script | .root.Files.Get) .script -}}
 backoffLimit: {{ .retries }}
 template:
@@ -30,19 +32,28 @@ template:
           - name: HOARD_REQUIREPASS
             valueFrom: {secretKeyRef: {name: {{ $values.backup.existingSecret | quote }}, key: password}}
           {{- else }}
-          - {name: HOARD_REQUIREPASS, valueFrom: {secretKeyRef: {{ include "hoard.passwordRef" .root }}}}
+          - {name: HOARD_REQUIREPASS, valueFrom: {secretKeyRef: {{ include "hoard.loginRef" .root }}}}
           {{- end }}
           {{- if $values.tls.enabled }}
           {{- include "hoard.commandTlsEnv" .root | nindent 10 }}
           {{- end }}
+          {{- if $clientSecret }}
+          {{- include "hoard.clientCertificateEnv" . | nindent 10 }}
+          {{- end }}
         volumeMounts:
           - {name: backups, mountPath: /backups}
-          {{- if $values.tls.enabled }}
+          {{- if $clientSecret }}
+          - {name: client, mountPath: /etc/hoard-client, readOnly: true}
+          {{- end }}
+          {{- if $hasAuthority }}
           - {name: tls, mountPath: /etc/hoard-tls, readOnly: true}
           {{- end }}
     volumes:
       - {name: backups, persistentVolumeClaim: {claimName: {{ $values.backup.existingClaim | quote }}}}
-      {{- if $values.tls.enabled }}
+      {{- with $clientSecret }}
+      - {name: client, secret: {secretName: {{ quote . }}}}
+      {{- end }}
+      {{- if $hasAuthority }}
       - name: tls
         secret: {secretName: {{ include "hoard.tlsSecret" .root | quote }}, items: [{key: ca.crt, path: ca.crt}]}
       {{- end }}

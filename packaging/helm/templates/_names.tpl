@@ -7,7 +7,7 @@
 {{- end }}
 {{- end }}
 
-{{/* The name of the client Service in DNS. Commands expect it in the certificate. */}}
+{{/* The name of the client Service in DNS. */}}
 {{- define "hoard.host" -}}
 {{ include "hoard.name" . }}.{{ .Release.Namespace }}.svc
 {{- end }}

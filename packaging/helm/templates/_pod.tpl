@@ -52,13 +52,10 @@
 - {name: HOARD_ADVERTISE_HOSTNAME, value: {{ printf "$(HOARD_NAME).%s-pods.%s.svc" $name .Release.Namespace | quote }}}
 - {name: HOARD_PREFERRED_ENDPOINT_TYPE, value: hostname}
 {{ include "hoard.commandTlsEnv" . }}
+{{- if and (include "hoard.clientSecret" .) (not (pick (include "hoard.extraEnv" . | fromJson) "HOARD_CERT" "HOARD_KEY")) }}
+{{ include "hoard.clientCertificateEnv" . }}
 {{- end }}
 {{- end }}
-
-{{/* For commands such as `hoard status`. They reach the members by IP addresses, which the certificate lacks. */}}
-{{- define "hoard.commandTlsEnv" -}}
-- {name: HOARD_CACERT, value: /etc/hoard-tls/ca.crt}
-- {name: HOARD_SNI, value: {{ include "hoard.host" . | quote }}}
 {{- end }}
 
 {{/* The fields that the pods of nodes and of Jobs share. */}}
@@ -162,6 +159,9 @@ spec:
         {{- if .Values.tls.enabled }}
         - {name: tls, mountPath: /etc/hoard-tls, readOnly: true}
         {{- end }}
+        {{- if include "hoard.clientSecret" . }}
+        - {name: client, mountPath: /etc/hoard-client, readOnly: true}
+        {{- end }}
         {{- if $hasUsers }}
         - {name: users, mountPath: /etc/hoard-users, readOnly: true}
         {{- end }}
@@ -176,6 +176,9 @@ spec:
           {{- end }}
     {{- if .Values.tls.enabled }}
     - {name: tls, secret: {secretName: {{ include "hoard.tlsSecret" . | quote }}}}
+    {{- end }}
+    {{- with include "hoard.clientSecret" . }}
+    - {name: client, secret: {secretName: {{ quote . }}}}
     {{- end }}
     {{- if $hasUsers }}
     - name: users

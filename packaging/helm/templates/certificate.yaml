@@ -44,6 +44,9 @@ spec:
     # The other forms of the names of the Service and the pods.
     - {{ print $name "." .Release.Namespace | quote }}
     - {{ printf "*.%s-pods.%s.svc.%s" $name .Release.Namespace .Values.clusterDomain | quote }}
+    {{- with .Values.tls.serverName }}
+    - {{ quote . }}
+    {{- end }}
   ipAddresses: [127.0.0.1]
   privateKey: {algorithm: ECDSA, size: 256}
   issuerRef: {{- .Values.tls.certManager.issuerRef | default (dict "name" $authority) | toYaml | nindent 4 }}

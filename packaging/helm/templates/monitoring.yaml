@@ -19,8 +19,15 @@ spec:
       {{- if $.Values.tls.enabled }}
       scheme: https
       tlsConfig:
-        serverName: {{ include "hoard.host" $ | quote }}
+        serverName: {{ include "hoard.serverName" $ | quote }}
+        {{- if not $.Values.tls.publicAuthority }}
         ca: {secret: {name: {{ include "hoard.tlsSecret" $ | quote }}, key: ca.crt}}
+        {{- end }}
+        {{- /* Never the key of the nodes, with which Prometheus could pose as one of them. */}}
+        {{- with $.Values.tls.clientSecret }}
+        cert: {secret: {name: {{ quote . }}, key: tls.crt}}
+        keySecret: {name: {{ quote . }}, key: tls.key}
+        {{- end }}
       {{- end }}
 {{- end }}
 {{- end }}

@@ -32,4 +32,7 @@ kind: Secret
 metadata: {{- include "hoard.metadata" (dict "root" $ "suffix" "-users") | nindent 2 }}
 data:
   users.acl: {{ b64enc . | quote }}
+  {{- with include "hoard.aclPassword" $ }}
+  password: {{ b64enc . | quote }}
+  {{- end }}
 {{- end }}
