@@ -48,6 +48,8 @@ persistence:
 
 # The password of the user `default`. Without these values, it is generated.
 auth:
+  # With false, everyone who reaches a pod can read and change all keys and settings: see networkPolicy.
+  enabled: true
   # While a change replaces the pods, each accepts either the old or the new password.
   password: ""
   # A line break at the end of its value is part of the password.

@@ -41,6 +41,7 @@ VALUES = RELEASED_VALUES | {
         "--set=tls.enabled=true,tls.existingSecret=mine,tls.publicAuthority=true,tls.serverName=cache.example.com",
         "--set=tls.clientSecret=mine,metrics.serviceMonitor.enabled=true",
     ],
+    "no password": ["--set=auth.enabled=false,sentinel.enabled=true", BACKUPS],
     "issuer": ["--set=tls.enabled=true,tls.certManager.enabled=true,tls.certManager.issuerRef.name=ours"],
 }
 
@@ -269,6 +270,12 @@ class ChartTest(unittest.TestCase):
         self.assertEqual(find_all(objects, "serverName"), ["cache.example.com"])
         self.assertEqual(find_all(objects, "keySecret"), [{"name": "mine", "key": "tls.key"}])
 
+    def test_without_a_password_the_nodes_keep_their_secret(self) -> None:
+        objects = render(*VALUES["no password"])
+        self.assertEqual([it for it in objects if it.startswith("Secret/")], ["Secret/cache-scatterhoard-peers"])
+        self.assertNotIn("HOARD_REQUIREPASS", json.dumps(objects))
+        self.assertNotIn("REDISCLI_AUTH", notes(*VALUES["no password"]))
+
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {
             "image.repository=": "image.repository is not set",
@@ -286,6 +293,7 @@ class ChartTest(unittest.TestCase):
             f"fullnameOverride={'a' * 46}": "at most 45",
             "auth.password=a,auth.existingSecret=b": "auth.password and auth.existingSecret",
             "users.acl=a,users.existingSecret=b": "users.acl and users.existingSecret",
+            "auth.enabled=false,auth.password=a": "no effect with auth.enabled=false",
             "peers.otherKey=a": "needs peers.existingSecret",
             "tls.enabled=true": "needs one source",
             "tls.existingSecret=a": "without tls.enabled",

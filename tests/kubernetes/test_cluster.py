@@ -311,6 +311,7 @@ class ChartTest(ClusterTest):
             "tls.enabled=true,tls.existingSecret=other": "tls.mode=optional",
             "restore.from=a,backup.existingClaim=backups": "only to `helm install`",
             "tls.enabled=true,tls.existingSecret=other,tls.clientSecret=missing": "does not exist",
+            "auth.enabled=false": "everyone who reaches a pod",
             "auth.existingSecret=missing": "does not exist",
             "auth.existingSecret=strict-scatterhoard": "Helm would then delete",
             "peers.existingSecret=other": "would reject each other",

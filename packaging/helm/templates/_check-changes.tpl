@@ -192,7 +192,10 @@
 {{- end }}
 
 {{- $password := .newEnv.HOARD_REQUIREPASS }}
-{{- if and (deepEqual $password .oldEnv.HOARD_REQUIREPASS) (not $values.auth.existingSecret) (not $values.auth.password) }}
+{{- if ne (empty $password) (empty .oldEnv.HOARD_REQUIREPASS) }}
+  {{- $effect := empty $password | ternary "everyone who reaches a pod can read and change all keys, and clients that send a password get an error" "clients without the password are locked out" }}
+  {{- include "hoard.askToConfirm" (list . (printf "With this change of auth.enabled, %s." $effect)) }}
+{{- else if and $password (deepEqual $password .oldEnv.HOARD_REQUIREPASS) (not $values.auth.existingSecret) (not $values.auth.password) }}
   {{- if not (lookup "v1" "Secret" $namespace .name) }}
     {{- include "hoard.refuse" (list . (printf "The Secret %s was deleted, and a new password would lock out the clients. Create it again from `helm get manifest`, or set auth.password." .name)) }}
   {{- end }}

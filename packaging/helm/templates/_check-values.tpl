@@ -45,6 +45,9 @@
 {{- if and $values.auth.password $values.auth.existingSecret }}
   {{- $errors = append $errors "auth.password and auth.existingSecret are both set. Remove one." }}
 {{- end }}
+{{- if and (or $values.auth.password $values.auth.existingSecret) (not (include "hoard.passwordRef" .)) }}
+  {{- $errors = append $errors "auth.password and auth.existingSecret have no effect with auth.enabled=false. Remove them, or set it to true." }}
+{{- end }}
 {{- if and $values.users.acl $values.users.existingSecret }}
   {{- $errors = append $errors "users.acl and users.existingSecret are both set. Remove one." }}
 {{- end }}
@@ -70,8 +73,8 @@
   {{- $errors = append $errors "The NetworkPolicy would block Prometheus. Select its pods in networkPolicy.httpFrom." }}
 {{- end }}
 
-{{- /* The ports and the data folder are reserved even if this release has no variable for them. */}}
-{{- $reserved := list "HOARD_STANDALONE" "HOARD_LISTEN" "HOARD_ANY_KEY" "HOARD_HTTP" "HOARD_PEER" "HOARD_DATA_DIR" "HOARD_FSYNC" }}
+{{- /* The ports, the data folder and the password are reserved even if this release has no variable for them. */}}
+{{- $reserved := list "HOARD_STANDALONE" "HOARD_LISTEN" "HOARD_ANY_KEY" "HOARD_HTTP" "HOARD_PEER" "HOARD_DATA_DIR" "HOARD_FSYNC" "HOARD_REQUIREPASS" }}
 {{- range include "hoard.env" . | fromYamlArray }}
   {{- $reserved = append $reserved .name }}
 {{- end }}

@@ -31,7 +31,7 @@ template:
           - {name: HOARD_USER, value: {{ $values.backup.user | replace "$" "$$" | quote }}}
           - name: HOARD_REQUIREPASS
             valueFrom: {secretKeyRef: {name: {{ $values.backup.existingSecret | quote }}, key: password}}
-          {{- else }}
+          {{- else if include "hoard.loginRef" .root }}
           - {name: HOARD_REQUIREPASS, valueFrom: {secretKeyRef: {{ include "hoard.loginRef" .root }}}}
           {{- end }}
           {{- if $values.tls.enabled }}

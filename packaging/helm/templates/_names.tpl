@@ -36,8 +36,10 @@ namespace: {{ .root.Release.Namespace | quote }}
 labels: {{- merge $labels (include "hoard.releaseLabels" .root | fromYaml) (.labels | default dict) | toYaml | nindent 2 }}
 {{- end }}
 
+{{/* Empty with auth.enabled=false. The value is absent after an upgrade from 0.1.2 with --reuse-values. */}}
 {{- define "hoard.passwordRef" -}}
-{{- if .Values.auth.existingSecret -}}
+{{- if eq (toString .Values.auth.enabled) "false" -}}
+{{- else if .Values.auth.existingSecret -}}
 {name: {{ .Values.auth.existingSecret | quote }}, key: {{ .Values.auth.existingSecretPasswordKey | quote }}}
 {{- else -}}
 {name: {{ include "hoard.name" . | quote }}, key: password}

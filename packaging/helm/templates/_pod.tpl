@@ -17,7 +17,11 @@
 - {name: HOARD_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
 - {name: HOARD_EXCLUSIVE_NAME, value: "yes"}
 - {name: HOARD_JOIN, value: {{ append $join (print $name "-pods:16379") | join "," | quote }}}
-- {name: HOARD_REQUIREPASS, valueFrom: {secretKeyRef: {{ include "hoard.passwordRef" . }}}}
+{{- with include "hoard.passwordRef" . }}
+- {name: HOARD_REQUIREPASS, valueFrom: {secretKeyRef: {{ . }}}}
+{{- else }}
+- {name: HOARD_PROTECTED_MODE, value: "no"}
+{{- end }}
 - {name: HOARD_SECRET_FILE, value: /etc/hoard/peers}
 {{- if .Values.peers.otherKey }}
 - {name: HOARD_OTHER_SECRET_FILE, value: /etc/hoard/other-peers}

@@ -3,7 +3,7 @@
 {{ lookup "v1" "Secret" .root.Release.Namespace .name | dig "data" .key (randAlphaNum 48 | b64enc) }}
 {{- end }}
 
-{{- if not .Values.auth.existingSecret }}
+{{- if and (include "hoard.passwordRef" .) (not .Values.auth.existingSecret) }}
 {{- $kept := include "hoard.keptSecret" (dict "root" . "name" (include "hoard.name" .) "key" "password") }}
 ---
 apiVersion: v1
