@@ -6,8 +6,14 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# Use the values that a parent chart shares. global.imageRegistry replaces the registry of image.repository, and
+# global.imagePullSecrets are added. global.storageClass or global.defaultStorageClass is the default for the volumes.
+useGlobal: false
+
 # The prefix of all names. Default: RELEASE-scatterhoard.
 fullnameOverride: ""
+# Labels of all objects and pods, except the claims of volumes.
+commonLabels: {}
 
 # The number of nodes. A single one also needs cluster.minReplicas=1.
 replicaCount: 3
@@ -89,6 +95,13 @@ tls:
 # For the names in the certificate.
 clusterDomain: cluster.local
 
+# The Service for clients. From outside Kubernetes, only its any-key port works: the others name the addresses of pods.
+service:
+  # ClusterIP, NodePort or LoadBalancer. Default: ClusterIP.
+  type: ""
+  annotations: {}
+  loadBalancerSourceRanges: []
+
 # Port 26379, for clients that are configured for Redis Sentinel. Most of them also need `standalone`.
 sentinel:
   enabled: false
@@ -102,6 +115,9 @@ sentinel:
 # In the sharded database 0, pipelined commands for different partitions have no order. For the order of Redis on the
 # any-key port, add {name: HOARD_ANY_KEY_ORDER, value: strict}.
 extraEnv: []
+# Other volumes of the nodes, for files that extraEnv names.
+extraVolumes: []
+extraVolumeMounts: []
 
 # A terminating node serves for 5 more seconds. It may then use all but the last 5 seconds to hand over its data.
 # Raise it if a node without a volume has more than some GB: it sends 100 MB/s.
@@ -113,7 +129,8 @@ spread:
   zones: soft
   # `hard` is one pod for each machine.
   machines: soft
-# These three also apply to Jobs.
+# These four also apply to Jobs. The service account must exist, and needs no permissions.
+serviceAccountName: ""
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
@@ -123,7 +140,13 @@ affinity: {}
 topologySpreadConstraints: []
 podAnnotations: {}
 podLabels: {}
-# Also for Jobs. On OpenShift, set the three ids to null.
+# The same for the pods of Jobs. Turn off the sidecar of a service mesh here if it keeps them from ending.
+jobs:
+  podAnnotations: {}
+  podLabels: {}
+# Omits the three ids of podSecurityContext, so that OpenShift assigns them.
+openShift: false
+# Also for Jobs.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001

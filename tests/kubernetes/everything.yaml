@@ -25,6 +25,12 @@ affinity:
       nodeSelectorTerms: [{matchExpressions: [{key: disk, operator: Exists}]}]
 podAnnotations: {note: "a: b"}
 podLabels: {team: "007"}
+commonLabels: {cost: "42", app.kubernetes.io/name: ignored}
+jobs: {podLabels: {sidecar: "false"}, podAnnotations: {sidecar: "off"}}
+serviceAccountName: "true"
+service: {type: LoadBalancer, annotations: {internal: "true"}, loadBalancerSourceRanges: [192.0.2.0/24]}
+extraVolumes: [{name: authorities, configMap: {name: authorities}}]
+extraVolumeMounts: [{name: authorities, mountPath: /etc/authorities}]
 metrics:
   serviceMonitor: {enabled: true, labels: {release: prometheus}}
   prometheusRule: {enabled: true}

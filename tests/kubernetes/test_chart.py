@@ -166,6 +166,7 @@ class ChartTest(unittest.TestCase):
         reused = shutil.copytree(CHART, Path(self.enterContext(tempfile.TemporaryDirectory())) / "chart")
         shutil.copy(self.folder / "values.yaml", reused)
         defaults = {"default": ["--set=image.tag=0.1.2,auth.password=recorded"]}
+        defaults["global"] = [*defaults["default"], "--set=global.imageRegistry=mirror.test,global.storageClass=fast"]
         for name, values in (RELEASED_VALUES | defaults).items():
             with self.subTest(name):
                 released, current = render(*values, chart=self.folder), render(*values)
@@ -276,6 +277,35 @@ class ChartTest(unittest.TestCase):
         self.assertNotIn("HOARD_REQUIREPASS", json.dumps(objects))
         self.assertNotIn("REDISCLI_AUTH", notes(*VALUES["no password"]))
 
+    def test_labels_annotations_and_volumes_reach_their_objects(self) -> None:
+        objects = render(*VALUES["everything"])
+        node, *jobs = pod_templates(objects)
+        for it in [*objects.values(), node, *jobs]:
+            expected = {"cost": "42", "app.kubernetes.io/name": "scatterhoard"}
+            self.assertLessEqual(expected.items(), it["metadata"]["labels"].items())
+        self.assertEqual(find_all([immutable_fields(objects), find_all(objects, "selector")], "cost"), [])
+        self.assertEqual([find_all(it, "sidecar") for it in [node, *jobs]], [[], ["false", "off"], ["false", "off"]])
+        self.assertEqual(find_all(objects, "serviceAccountName"), ["true"] * 3)
+        self.assertIn("/etc/authorities", find_all(node, "mountPath"))
+        self.assertEqual(find_all(node, "configMap"), [{"name": "authorities"}])
+        service = objects["Service/cache-scatterhoard"]
+        found = [find_all(service, it)[0] for it in ["type", "internal", "loadBalancerSourceRanges"]]
+        self.assertEqual(found, ["LoadBalancer", "true", ["192.0.2.0/24"]])
+
+    def test_a_parent_chart_can_share_its_values_and_omit_the_ids(self) -> None:
+        shutil.copytree(CHART, self.folder / "charts/scatterhoard")
+        (self.folder / "Chart.yaml").write_text("{apiVersion: v2, name: parent, version: 1.0.0}")
+        shared = {"imageRegistry": "mirror.test", "imagePullSecrets": ["a", {"name": "b"}], "storageClass": "fast"}
+        for repository in ["shop/hoard", "registry.example.com:5000/shop/hoard"]:
+            ours = {"image": {"repository": repository, "tag": "1"}, "useGlobal": True, "openShift": True}
+            (self.folder / "values.yaml").write_text(json.dumps({"global": shared, "scatterhoard": ours}))
+            objects = render(chart=self.folder)
+            self.assertEqual(find_all(objects, "image"), ["mirror.test/shop/hoard:1"])
+            self.assertEqual(find_all(objects, "imagePullSecrets"), [[{"name": "a"}, {"name": "b"}]])
+            self.assertEqual(find_all(objects, "storageClassName"), ["fast"])
+            self.assertNotIn(10001, fields(objects).values())
+        self.assertIn("without useGlobal=true", notes("--set=global.storageClass=fast"))
+
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {
             "image.repository=": "image.repository is not set",
@@ -294,6 +324,9 @@ class ChartTest(unittest.TestCase):
             "auth.password=a,auth.existingSecret=b": "auth.password and auth.existingSecret",
             "users.acl=a,users.existingSecret=b": "users.acl and users.existingSecret",
             "auth.enabled=false,auth.password=a": "no effect with auth.enabled=false",
+            "extraVolumes[0].name=data": "data, which is in use",
+            "extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/a": "Add this volume",
+            "extraVolumes[0].name=a,extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/var/lib/hoard/": "hide",
             "peers.otherKey=a": "needs peers.existingSecret",
             "tls.enabled=true": "needs one source",
             "tls.existingSecret=a": "without tls.enabled",

@@ -305,6 +305,7 @@ class ChartTest(ClusterTest):
             "extraEnv[0].name=HOARD_PARTITIONS,extraEnv[0].value=auto": "hoard partitions auto",
             "persistence.enabled=false": "cannot be turned off",
             "persistence.storageClass=other": "storageClass of existing volumes",
+            "persistence.storageClass=,useGlobal=true,global.storageClass=other": "storageClass of existing volumes",
             "persistence.size=4Gi": "cannot fall below 5Gi",
             "resources.limits.memory=1Gi": "from 1024mb to 426mb",
             "maxmemoryPolicy=volatile-lru": "evicts keys that noeviction keeps",

@@ -97,6 +97,7 @@
 
 {{- define "hoard.checkVolumes" -}}
 {{- $new := .root.Values.persistence }}
+{{- $class := include "hoard.storageClass" .root }}
 {{- $orphan := printf "%s delete statefulset %s --cascade=orphan" .kubectl .name }}
 {{- if not .oldEnv.HOARD_DATA_DIR }}
   {{- if and $new.enabled .set (eq .count 1) }}
@@ -112,7 +113,7 @@
   {{- $old := (dig "spec" "volumeClaimTemplates" (list $claim) .set | first).spec }}
   {{- $size := $old.resources.requests.storage }}
   {{- $growth := sub (include "hoard.mebibytes" $new.size) (include "hoard.mebibytes" $size) }}
-  {{- if and (ne ($old.storageClassName | default "") $new.storageClass) (or .set $new.storageClass) }}
+  {{- if and (ne ($old.storageClassName | default "") $class) (or .set $class) }}
     {{- include "hoard.refuse" (list . (print "persistence.storageClass of existing volumes cannot change. " (include "hoard.stepsToReplace" .))) }}
   {{- else if and (lt $growth 0) .set }}
     {{- include "hoard.refuse" (list . (printf "persistence.size cannot fall below %s: volumes do not shrink. %s" $size (include "hoard.stepsToReplace" .))) }}

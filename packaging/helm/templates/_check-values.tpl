@@ -84,6 +84,21 @@
   {{- end }}
 {{- end }}
 
+{{- $volumes := list }}
+{{- range $values.extraVolumes }}
+  {{- if has .name (concat $volumes (list "data" "secret" "tls" "client" "users")) }}
+    {{- $errors = append $errors (printf "extraVolumes has the name %s, which is in use. Choose another one." .name) }}
+  {{- end }}
+  {{- $volumes = append $volumes .name }}
+{{- end }}
+{{- range $values.extraVolumeMounts }}
+  {{- if not (has .name $volumes) }}
+    {{- $errors = append $errors (printf "extraVolumeMounts has the name %s. Add this volume to extraVolumes." .name) }}
+  {{- else if regexMatch "^(/var/lib/hoard(/data(/.*)?)?|/etc/hoard(-tls|-client|-users)?)$" (clean .mountPath) }}
+    {{- $errors = append $errors (printf "extraVolumeMounts would hide the files of the node in %s. Choose another path." .mountPath) }}
+  {{- end }}
+{{- end }}
+
 {{- with $errors }}
   {{- printf "invalid values:\n\n- %s" (join "\n- " .) | fail }}
 {{- end }}

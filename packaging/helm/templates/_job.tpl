@@ -10,9 +10,11 @@ Arguments: root; script, its name; retries; and `backups`, the arguments of a sc
 backoffLimit: {{ .retries }}
 template:
   metadata:
-    labels:
-      {{- include "hoard.releaseLabels" .root | nindent 6 }}
-      app.kubernetes.io/component: {{ quote .script }}
+    {{- $labels := set (include "hoard.releaseLabels" .root | fromYaml) "app.kubernetes.io/component" .script }}
+    labels: {{- merge $labels (($values.jobs).podLabels | default dict) ($values.commonLabels | default dict) | toYaml | nindent 6 }}
+    {{- with ($values.jobs).podAnnotations }}
+    annotations: {{- toYaml . | nindent 6 }}
+    {{- end }}
   spec:
     {{- include "hoard.podFields" .root | nindent 4 }}
     restartPolicy: Never

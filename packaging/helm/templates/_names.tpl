@@ -12,10 +12,6 @@
 {{ include "hoard.name" . }}.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{- define "hoard.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
-{{- end }}
-
 {{/* The labels of all pods, including those of Jobs. */}}
 {{- define "hoard.releaseLabels" -}}
 app.kubernetes.io/name: {{ .Chart.Name | quote }}
@@ -33,7 +29,7 @@ app.kubernetes.io/component: node
 {{- $labels := dict "helm.sh/chart" $chart "app.kubernetes.io/managed-by" .root.Release.Service -}}
 name: {{ print (include "hoard.name" .root) (.suffix | default "") | quote }}
 namespace: {{ .root.Release.Namespace | quote }}
-labels: {{- merge $labels (include "hoard.releaseLabels" .root | fromYaml) (.labels | default dict) | toYaml | nindent 2 }}
+labels: {{- merge $labels (include "hoard.releaseLabels" .root | fromYaml) (.labels | default dict) (.root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
 {{- end }}
 
 {{/* Empty with auth.enabled=false. The value is absent after an upgrade from 0.1.2 with --reuse-values. */}}

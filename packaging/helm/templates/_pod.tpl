@@ -66,8 +66,15 @@
 {{- define "hoard.podFields" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- $context := .Values.podSecurityContext }}
+{{- if and .Values.openShift $context }}
+  {{- $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}
+{{- end }}
+securityContext: {{- toYaml $context | nindent 2 }}
+{{- with include "hoard.imagePullSecrets" . }}
+imagePullSecrets: {{ . }}
+{{- end }}
+{{- range $field, $value := pick .Values "serviceAccountName" "nodeSelector" "tolerations" "priorityClassName" }}
 {{- if $value }}
 {{ dict $field $value | toYaml }}
 {{- end }}
@@ -106,7 +113,7 @@ securityContext:
 {{- $_ := set $affinity "podAntiAffinity" ($affinity.podAntiAffinity | default $antiAffinity) }}
 {{- $resources := merge (deepCopy .Values.resources) (dict "requests" (pick .Values.resources.limits "memory")) -}}
 metadata:
-  labels: {{- merge (deepCopy $labels) (.Values.podLabels | default dict) | toYaml | nindent 4 }}
+  labels: {{- merge (deepCopy $labels) (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toYaml | nindent 4 }}
   {{- with $annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -169,6 +176,9 @@ spec:
         {{- if $hasUsers }}
         - {name: users, mountPath: /etc/hoard-users, readOnly: true}
         {{- end }}
+        {{- with .Values.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
   volumes:
     - name: secret
       secret:
@@ -187,6 +197,9 @@ spec:
     {{- if $hasUsers }}
     - name: users
       secret: {secretName: {{ .Values.users.existingSecret | default (print (include "hoard.name" .) "-users") | quote }}}
+    {{- end }}
+    {{- with .Values.extraVolumes }}
+    {{- toYaml . | nindent 4 }}
     {{- end }}
     {{- if not .Values.persistence.enabled }}
     # For the state file.

@@ -1,7 +1,17 @@
 apiVersion: v1
 kind: Service
-metadata: {{- include "hoard.metadata" (dict "root" .) | nindent 2 }}
+metadata:
+  {{- include "hoard.metadata" (dict "root" .) | nindent 2 }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
+  {{- with (.Values.service).type }}
+  type: {{ quote . }}
+  {{- end }}
+  {{- with (.Values.service).loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   selector: {{- include "hoard.nodeLabels" . | nindent 4 }}
   ports:
     - {name: cluster, port: {{ include "hoard.clusterPort" . }}, targetPort: cluster}

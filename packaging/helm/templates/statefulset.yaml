@@ -26,7 +26,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: {{ .Values.persistence.size | quote }}}}
-        {{- with .Values.persistence.storageClass }}
+        {{- with include "hoard.storageClass" . }}
         storageClassName: {{ quote . }}
         {{- end }}
   {{- end }}
