@@ -181,7 +181,8 @@ spec:
           secret:
             secretName: hoard
             items: [{key: peers, path: peers}]
-  # For a cache in memory only, remove this, HOARD_DATA_DIR and the mount `data`.
+  # For a cache in memory only, remove this, HOARD_DATA_DIR and HOARD_FSYNC. Add the volume {name: data, emptyDir: {}}:
+  # a restarted container needs the files of its state directory.
   # An existing StatefulSet cannot get this by `kubectl apply`: see docs/operate/kubernetes.md.
   volumeClaimTemplates:
     # Kubernetes would add the first two fields, which Argo CD then reports as a difference.

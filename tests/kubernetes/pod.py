@@ -27,10 +27,12 @@ class Pod:
         # As in Kubernetes, a new pod of the same name has another address.
         self.address = f"10.1.{1 + number // 250}.{1 + number % 250}"
         self.is_deleted = threading.Event()
+        # Set by a test: the container is killed, and starts again in this pod. Cleared in between.
+        self.must_crash = threading.Event()
         self.stop_signal = signal.SIGTERM
         self.reported: Object = {}
         self.probes_due: dict[str, float] = {}
-        self.failures = {"startupProbe": math.inf, "readinessProbe": math.inf, "livenessProbe": 0}
+        self.failures: dict[str, float] = {}
 
     def run(self, binary: Path, dns: Path) -> None:
         """Returns when the pod is deleted. Raises an error where a kubelet would restart or kill the container."""
@@ -39,8 +41,12 @@ class Pod:
         words = self.container.get("command", ["hoard"]) + self.container.get("args", [])
         with self.sandbox(binary, dns, variables), (self.folder / "log").open("w") as log:
             command = ["sh", self.folder / "enter", *(container.expand(it, variables) for it in words)]
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-            self.supervise(process)
+            while True:
+                process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                self.supervise(process)
+                if not self.must_crash.is_set():
+                    break
+                self.must_crash.clear()
         self.report("Failed" if process.returncode else "Succeeded")
         self.is_deleted.wait()
         # The name may already belong to the next pod.
@@ -112,8 +118,13 @@ class Pod:
 
     def supervise(self, process: subprocess.Popen[bytes]) -> None:
         self.report("Running")
+        self.failures = {"startupProbe": math.inf, "readinessProbe": math.inf, "livenessProbe": 0}
         is_started = False
         while not self.is_deleted.wait(TICK_SECONDS):
+            if self.must_crash.is_set():
+                process.kill()
+                process.wait()
+                return
             if process.poll() is not None:
                 assert self.manifest["spec"]["restartPolicy"] == "Never", f"{self.name}: exit code {process.returncode}"
                 return

@@ -306,6 +306,17 @@ class ChartTest(unittest.TestCase):
             self.assertNotIn(10001, fields(objects).values())
         self.assertIn("without useGlobal=true", notes("--set=global.storageClass=fast"))
 
+    def test_only_continue_sets_lost_majority(self) -> None:
+        for value, expected in {"continue": "continue", "wait": None, "null": None}.items():
+            variables = self.node_environment(render(f"--set=cluster.lostMajority={value}"))
+            self.assertEqual(variables.get("HOARD_LOST_MAJORITY"), expected)
+
+    def test_the_state_directory_of_the_image_outlives_a_container(self) -> None:
+        directory = re.search(r"HOARD_STATE_DIR=(\S+)", (ROOT / "Dockerfile").read_text())[1]
+        (pod,) = pod_templates(render("--set=persistence.enabled=false"))
+        self.assertIn({"name": "data", "mountPath": directory}, find_all(pod, "volumeMounts")[0])
+        self.assertIn({"name": "data", "emptyDir": {}}, pod["spec"]["volumes"])
+
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {
             "image.repository=": "image.repository is not set",
@@ -313,6 +324,7 @@ class ChartTest(unittest.TestCase):
             "replicaCount=0": "replicaCount",
             "replicaCount=1": "set cluster.minReplicas=1",
             "cluster.replicas=1": "set cluster.minReplicas=1",
+            "cluster.lostMajority=always": "lostMajority",
             "maxmemoryPolicy=lru": "maxmemoryPolicy",
             "resources.limits.memory=2gb": "memory",
             "resources.limits.memory=256Mi": "Set at least 320Mi",

@@ -130,8 +130,9 @@ class ClusterTest(unittest.TestCase):
 
     def client(self, **options: Any) -> Client:
         service = self.name
-        password = container.read_secret(api.secret, service)["password"].decode()
-        return Client(lambda: kubelet.hosts.get(service, []), {"port": 7379, "password": password} | options)
+        if "password" not in options:
+            options["password"] = container.read_secret(api.secret, service)["password"].decode()
+        return Client(lambda: kubelet.hosts.get(service, []), {"port": 7379} | options)
 
     def start_writer(self, **options: Any) -> None:
         self.writer = Writer(self.client(**options))
@@ -288,6 +289,26 @@ class ChartTest(ClusterTest):
         values += f",{self.back_up('encrypted')[0]},users.acl=user default on >own ~* &* +@all"
         self.restore("small-copy", values, numbers, password="own", **tls)
 
+    def test_a_cache_in_memory_continues_after_a_container_restarts_beside_an_absent_pod(self) -> None:
+        self.install("memory", "persistence.enabled=false,cluster.lostMajority=continue,auth.enabled=false")
+        self.start_writer(password=None)
+        self.verify("install")
+        with self.writer.client.connect() as client:
+            self.assertEqual(client.config_get("lost-majority"), {"lost-majority": "continue"})
+        self.refused("cluster.lostMajority=wait", "CONFIG SET lost-majority wait")
+        self.refused("auth.enabled=true", "locked out")
+        self.upgrade("backup.enabled=true,backup.existingClaim=backups")
+        self.assertEqual(len(self.back_up("open")), 1)
+
+        with deleted([f"{self.name}-2"], signal.SIGKILL):
+            # Both remaining nodes now have each acknowledged write, so `continue` gives up none.
+            self.verify_keys("lose a pod")
+            pod = kubelet.pods[f"{self.name}-1"]
+            pod.must_crash.set()
+            wait_for("the end of the container", lambda: not pod.must_crash.is_set())
+            self.verify_keys("restart a container")
+        self.verify("the pod returns")
+
     def test_changes_are_refused_with_steps_that_work(self) -> None:
         storage_class = {"metadata": {"name": "expandable"}, "provisioner": "test", "allowVolumeExpansion": True}
         api.request("POST", "/apis/storage.k8s.io/v1/storageclasses", storage_class)
@@ -300,6 +321,7 @@ class ChartTest(ClusterTest):
             "fullnameOverride=other": "Set fullnameOverride=strict-scatterhoard",
             "cluster.replicas=5": "hoard replicas 5 --min 2",
             "cluster.replicas=2": "hoard replicas 2 --min 2 --yes",
+            "cluster.lostMajority=continue": "CONFIG SET lost-majority continue",
             "standalone=true": "standalone cannot change",
             "extraEnv[0].name=HOARD_MAX_VALUE,extraEnv[0].value=1mb": "HOARD_MAX_VALUE in extraEnv cannot change",
             "extraEnv[0].name=HOARD_PARTITIONS,extraEnv[0].value=auto": "hoard partitions auto",

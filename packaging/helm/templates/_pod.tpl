@@ -202,7 +202,7 @@ spec:
     {{- toYaml . | nindent 4 }}
     {{- end }}
     {{- if not .Values.persistence.enabled }}
-    # For the state file.
+    # For --state-dir, whose files a restarted container needs.
     - {name: data, emptyDir: {}}
     {{- end }}
 {{- end }}
