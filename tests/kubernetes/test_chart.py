@@ -211,8 +211,8 @@ class ChartTest(unittest.TestCase):
                 self.assertEqual(set(re.findall(r"\[::\]:(\d+)", summary)), expected, others)
 
     def test_the_node_warns_of_a_secret_that_ends_with_a_line_break(self) -> None:
-        # The start fails after the warnings, because the data folder is a file.
-        command = [os.environ["HOARD_BIN"], "node", "--data-dir", __file__]
+        # The start fails after the warnings, before it opens a port: this file is no certificate.
+        command = [os.environ["HOARD_BIN"], "node", "--tls-cert", __file__, "--tls-key", __file__]
         for password, is_expected in {"secret\n": True, "secret": False}.items():
             variables = {"HOARD_REQUIREPASS": password, "HOARD_STATE_DIR": str(self.folder)}
             result = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60, check=False)
@@ -225,7 +225,7 @@ class ChartTest(unittest.TestCase):
 
     def test_the_certificates_of_the_example_agree_with_the_chart(self) -> None:
         example = parse((ROOT / "examples/kubernetes/certificate.yaml").read_text())
-        chart = render("--namespace=default", "--set=fullnameOverride=hoard,tls.enabled=true,tls.certManager.enabled=true")
+        chart = render("-n=default", "--set=fullnameOverride=hoard,tls.enabled=true,tls.certManager.enabled=true")
         for names in find_all([example, chart], "dnsNames"):
             names.sort()
         for name, it in example.items():
@@ -248,7 +248,8 @@ class ChartTest(unittest.TestCase):
             "user default off": None,
         }.items():
             with self.subTest(line):
-                values = [BACKUPS, "--set=auth.password=chart", f"--set-literal=users.acl=# user default on >no\n{line}"]
+                users = f"# user default on >no\n{line}"
+                values = [BACKUPS, "--set=auth.password=chart", f"--set-literal=users.acl={users}"]
                 self.assertEqual("Set backup.user" in notes(*values), expected is None)
                 if expected:
                     self.assertEqual(backup_environment(render(*values))["HOARD_REQUIREPASS"], expected)

@@ -103,7 +103,7 @@ def deleted(names: list[str], stop_signal: signal.Signals) -> Iterator[None]:
 
 @contextlib.contextmanager
 def refused_connections(service: str) -> Iterator[list[str]]:
-    """Collects the addresses that refuse a client. Like kube-proxy, it learns of changes of the Service with a delay."""
+    """Collects the addresses that refuse a client. Like kube-proxy, it learns of changes of the Service late."""
     refused: list[str] = []
     is_stopped = threading.Event()
 
