@@ -63,9 +63,12 @@ def render(*arguments: str, release: str = "cache", chart: Path = CHART) -> dict
 
 
 def notes(*arguments: str) -> str:
-    result = helm("install", "cache", "--dry-run=client", *arguments)
-    assert result.returncode == 0, result.stderr
-    return result.stdout.partition("\nNOTES:\n")[2]
+    """Renders them as an object: `helm template` omits them, and a dry run of Helm 3 contacts the user's cluster."""
+    with tempfile.TemporaryDirectory() as folder:
+        chart = shutil.copytree(CHART, Path(folder) / "chart")
+        text = '{{ include "scatterhoard/templates/NOTES.txt" . | toJson }}'
+        (chart / "templates/notes.yaml").write_text("kind: Notes\nmetadata: {name: notes}\ntext: " + text)
+        return render(*arguments, chart=chart)["Notes/notes"]["text"]
 
 
 def backup_environment(objects: dict[str, Object]) -> dict[str, str]:
