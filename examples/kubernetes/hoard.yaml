@@ -63,7 +63,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: hoard}
     spec:
-      # Longer than HOARD_LEAVE_TIMEOUT.
+      # Longer than preStop and HOARD_LEAVE_TIMEOUT together.
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -95,6 +95,7 @@ spec:
           image: hoard:0.1.3
           args: [node]
           env:
+            # Includes IPv6 if the advertised address is of that family.
             - {name: HOARD_LISTEN, value: "0.0.0.0:6379"}
             # Required, because the node listens on all addresses.
             - name: HOARD_ADVERTISE
@@ -142,6 +143,8 @@ spec:
           resources:
             requests: {cpu: "1", memory: 2100Mi}
             limits: {memory: 2100Mi}
+          # The Service sends new connections to a terminating pod until each machine has learned of its end.
+          lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
           # Passed once, when the cluster is complete again. Until then an update does not go on to the next pod.
           # As the readinessProbe, this path would take all pods out of service when one fails.
           startupProbe:
@@ -178,10 +181,14 @@ spec:
           secret:
             secretName: hoard
             items: [{key: peers, path: peers}]
-  # For a cache in memory only, remove this, HOARD_DATA_DIR and the mount `data`.
+  # For a cache in memory only, remove this, HOARD_DATA_DIR and HOARD_FSYNC. Add the volume {name: data, emptyDir: {}}:
+  # a restarted container needs the files of its state directory.
   # An existing StatefulSet cannot get this by `kubectl apply`: see docs/operate/kubernetes.md.
   volumeClaimTemplates:
-    - metadata: {name: data}
+    # Kubernetes would add the first two fields, which Argo CD then reports as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
         # At least three times HOARD_MAXMEMORY, and 1 GiB.

@@ -6,8 +6,14 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# Use the values that a parent chart shares. global.imageRegistry replaces the registry of image.repository, and
+# global.imagePullSecrets are added. global.storageClass or global.defaultStorageClass is the default for the volumes.
+useGlobal: false
+
 # The prefix of all names. Default: RELEASE-scatterhoard.
 fullnameOverride: ""
+# Labels of all objects and pods, except the claims of volumes.
+commonLabels: {}
 
 # The number of nodes. A single one also needs cluster.minReplicas=1.
 replicaCount: 3
@@ -48,8 +54,11 @@ persistence:
 
 # The password of the user `default`. Without these values, it is generated.
 auth:
+  # With false, everyone who reaches a pod can read and change all keys and settings: see networkPolicy.
+  enabled: true
   # While a change replaces the pods, each accepts either the old or the new password.
   password: ""
+  # A line break at the end of its value is part of the password.
   existingSecret: ""
   existingSecretPasswordKey: password
 
@@ -72,12 +81,26 @@ tls:
   # A Secret with tls.crt, tls.key and ca.crt. The certificate needs the names NAME.NAMESPACE.svc and
   # *.NAME-pods.NAMESPACE.svc, where NAME is RELEASE-scatterhoard or fullnameOverride.
   existingSecret: ""
+  # The name that Jobs, Prometheus and commands in the pods expect in the certificate. Default: NAME.NAMESPACE.svc.
+  serverName: ""
+  # true if they are to trust the authorities of their system. The Secret then needs no ca.crt.
+  publicAuthority: false
+  # A Secret with their tls.crt and tls.key, if extraEnv has HOARD_TLS_CLIENT_CA. Without it, Jobs and commands present the
+  # certificate of the nodes, and Prometheus has none.
+  clientSecret: ""
   certManager:
     enabled: false
     # An issuer that provides ca.crt. Default: a new private authority.
     issuerRef: {}
 # For the names in the certificate.
 clusterDomain: cluster.local
+
+# The Service for clients. From outside Kubernetes, only its any-key port works: the others name the addresses of pods.
+service:
+  # ClusterIP, NodePort or LoadBalancer. Default: ClusterIP.
+  type: ""
+  annotations: {}
+  loadBalancerSourceRanges: []
 
 # Port 26379, for clients that are configured for Redis Sentinel. Most of them also need `standalone`.
 sentinel:
@@ -92,8 +115,11 @@ sentinel:
 # In the sharded database 0, pipelined commands for different partitions have no order. For the order of Redis on the
 # any-key port, add {name: HOARD_ANY_KEY_ORDER, value: strict}.
 extraEnv: []
+# Other volumes of the nodes, for files that extraEnv names.
+extraVolumes: []
+extraVolumeMounts: []
 
-# A terminating node may use all but 10 seconds of this to hand over its data.
+# A terminating node serves for 5 more seconds. It may then use all but the last 5 seconds to hand over its data.
 # Raise it if a node without a volume has more than some GB: it sends 100 MB/s.
 terminationGracePeriodSeconds: 60
 
@@ -103,7 +129,8 @@ spread:
   zones: soft
   # `hard` is one pod for each machine.
   machines: soft
-# These three also apply to Jobs.
+# These four also apply to Jobs. The service account must exist, and needs no permissions.
+serviceAccountName: ""
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
@@ -113,7 +140,13 @@ affinity: {}
 topologySpreadConstraints: []
 podAnnotations: {}
 podLabels: {}
-# Also for Jobs. On OpenShift, set the three ids to null.
+# The same for the pods of Jobs. Turn off the sidecar of a service mesh here if it keeps them from ending.
+jobs:
+  podAnnotations: {}
+  podLabels: {}
+# Omits the three ids of podSecurityContext, so that OpenShift assigns them.
+openShift: false
+# Also for Jobs.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 10001
@@ -152,6 +185,8 @@ backup:
   schedule: "0 3 * * *"
   # The number of backups to keep.
   keep: 7
+  # A Job is stopped after this time. One that hangs, or cannot mount its volumes, blocks the next ones until then.
+  deadlineSeconds: 43200
   # If `default` may not make backups or restore: another user, and a Secret with its password in the key `password`.
   user: ""
   existingSecret: ""

@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 import tempfile
 import tomllib
@@ -18,6 +19,8 @@ ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "packaging/helm"
 EXAMPLE = "examples/kubernetes/hoard.yaml"
 EVERYTHING = ROOT / "tests/kubernetes/everything.yaml"
+BACKUPS = "--set=backup.enabled=true,backup.existingClaim=backups"
+CLIENT_CA = "--set=extraEnv[0].name=HOARD_TLS_CLIENT_CA,extraEnv[0].value=/etc/hoard-tls/ca.crt"
 RELEASED_VALUES = {
     f"0.1.2 {name}": [f"--values={ROOT}/tests/recorded/0.1.2/chart/{name}.yaml"]
     for name in ["generated-secrets", "existing-secrets"]
@@ -34,6 +37,11 @@ VALUES = RELEASED_VALUES | {
         "--set=peers.existingSecret=mine,peers.key=old,peers.otherKey=new,tls.enabled=true,tls.existingSecret=mine",
     ],
     "nulls": ["--set=podAnnotations=null,podLabels=null,affinity=null,extraEnv=null,podSecurityContext.runAsUser=null"],
+    "public authority": [
+        "--set=tls.enabled=true,tls.existingSecret=mine,tls.publicAuthority=true,tls.serverName=cache.example.com",
+        "--set=tls.clientSecret=mine,metrics.serviceMonitor.enabled=true",
+    ],
+    "no password": ["--set=auth.enabled=false,sentinel.enabled=true", BACKUPS],
     "issuer": ["--set=tls.enabled=true,tls.certManager.enabled=true,tls.certManager.issuerRef.name=ours"],
 }
 
@@ -52,6 +60,20 @@ def render(*arguments: str, release: str = "cache", chart: Path = CHART) -> dict
     result = helm("template", release, *arguments, chart=chart)
     assert result.returncode == 0, result.stderr
     return parse(result.stdout)
+
+
+def notes(*arguments: str) -> str:
+    """Renders them as an object: `helm template` omits them, and a dry run of Helm 3 contacts the user's cluster."""
+    with tempfile.TemporaryDirectory() as folder:
+        chart = shutil.copytree(CHART, Path(folder) / "chart")
+        text = '{{ include "scatterhoard/templates/NOTES.txt" . | toJson }}'
+        (chart / "templates/notes.yaml").write_text("kind: Notes\nmetadata: {name: notes}\ntext: " + text)
+        return render(*arguments, chart=chart)["Notes/notes"]["text"]
+
+
+def backup_environment(objects: dict[str, Object]) -> dict[str, str]:
+    (pod,) = find_all(objects["CronJob/cache-scatterhoard-backup"], "template")
+    return container.environment(pod | {"metadata": {"name": "job"}}, "", lambda name: objects[f"Secret/{name}"])
 
 
 def pod_templates(objects: dict[str, Object]) -> list[Object]:
@@ -78,6 +100,13 @@ def fields(tree: Any, path: str = "") -> dict[str, Any]:
 def stateful_set(objects: dict[str, Object]) -> Object:
     (found,) = (it for it in objects.values() if it["kind"] == "StatefulSet")
     return found
+
+
+def immutable_fields(objects: dict[str, Object]) -> Object:
+    """Returns the StatefulSet without its pod, and with the type that Kubernetes gives to each claim."""
+    spec = stateful_set(objects)["spec"]
+    claims = [{"apiVersion": "v1", "kind": "PersistentVolumeClaim"} | it for it in spec.get("volumeClaimTemplates", [])]
+    return spec | {"template": None, "volumeClaimTemplates": claims}
 
 
 class ChartTest(unittest.TestCase):
@@ -136,7 +165,11 @@ class ChartTest(unittest.TestCase):
     def test_the_values_of_release_8e669a8_keep_their_effect(self) -> None:
         archive = subprocess.check_output(["git", "archive", "8e669a8:packaging/helm"], cwd=ROOT)
         subprocess.run(["tar", "--extract"], input=archive, cwd=self.folder, check=True)
+        # `helm upgrade --reuse-values` also keeps the defaults of the released chart.
+        reused = shutil.copytree(CHART, Path(self.enterContext(tempfile.TemporaryDirectory())) / "chart")
+        shutil.copy(self.folder / "values.yaml", reused)
         defaults = {"default": ["--set=image.tag=0.1.2,auth.password=recorded"]}
+        defaults["global"] = [*defaults["default"], "--set=global.imageRegistry=mirror.test,global.storageClass=fast"]
         for name, values in (RELEASED_VALUES | defaults).items():
             with self.subTest(name):
                 released, current = render(*values, chart=self.folder), render(*values)
@@ -144,8 +177,9 @@ class ChartTest(unittest.TestCase):
                 found = fields(current)
                 changed = {path: (it, found.get(path)) for path, it in promised.items() if found.get(path) != it}
                 self.assertEqual(changed, {})
+                self.assertEqual(find_all(render(*values, chart=reused), "spec"), find_all(current, "spec"))
                 # Kubernetes also refuses additions to these fields.
-                self.assertEqual(*(stateful_set(it)["spec"] | {"template": None} for it in [released, current]))
+                self.assertEqual(immutable_fields(released), immutable_fields(current))
 
     def test_maxmemory_follows_from_the_memory_limit(self) -> None:
         for memory, expected in {"2100Mi": "1024mb", "1.5Gi": "711mb", "4G": "1976mb", "1Ti": "582400mb"}.items():
@@ -165,6 +199,128 @@ class ChartTest(unittest.TestCase):
         command = find_all(objects["Job/cache-scatterhoard-restore"], "command")[0]
         self.assertEqual(container.expand(command[-1], {"HOARD_HTTP": "wrong"}), values["restore"]["from"])
 
+    def test_a_pod_with_an_ipv6_address_listens_there(self) -> None:
+        config = self.folder / "empty.toml"
+        config.touch()
+        for name in ["sentinel", "everything"]:
+            variables = self.node_environment(render(*VALUES[name])) | {"HOARD_ADVERTISE": "2001:db8::1"}
+            for others, expected in [
+                ({}, {"6379", "7379", "8379", "16379", "26379"}),
+                ({"HOARD_HTTP": "127.0.0.1:8379"}, {"6379", "7379", "16379", "26379"}),
+                ({"HOARD_ADVERTISE_HTTP": "192.0.2.1:80"}, {"6379", "7379", "16379", "26379"}),
+                ({"HOARD_ADVERTISE": "::1"}, set()),
+            ]:
+                summary = self.run_hoard(variables | others, "check-config", str(config))
+                self.assertEqual(set(re.findall(r"\[::\]:(\d+)", summary)), expected, others)
+
+    def test_the_node_warns_of_a_secret_that_ends_with_a_line_break(self) -> None:
+        # The start fails after the warnings, before it opens a port: this file is no certificate.
+        command = [os.environ["HOARD_BIN"], "node", "--tls-cert", __file__, "--tls-key", __file__]
+        for password, is_expected in {"secret\n": True, "secret": False}.items():
+            variables = {"HOARD_REQUIREPASS": password, "HOARD_STATE_DIR": str(self.folder)}
+            result = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60, check=False)
+            self.assertEqual("ends with a line break" in result.stderr, is_expected, result.stderr)
+
+    def test_a_request_may_equal_its_limit_in_another_unit(self) -> None:
+        resources = {"requests": {"cpu": "700m", "memory": 2**31}, "limits": {"cpu": 0.7, "memory": "2Gi"}}
+        (pod,) = pod_templates(render(f"--set-json=resources={json.dumps(resources)}"))
+        self.assertEqual(find_all(pod, "resources"), [resources])
+
+    def test_the_certificates_of_the_example_agree_with_the_chart(self) -> None:
+        example = parse((ROOT / "examples/kubernetes/certificate.yaml").read_text())
+        chart = render("-n=default", "--set=fullnameOverride=hoard,tls.enabled=true,tls.certManager.enabled=true")
+        for names in find_all([example, chart], "dnsNames"):
+            names.sort()
+        for name, it in example.items():
+            self.assertEqual(it["spec"], chart[name]["spec"])
+
+    def test_a_backup_has_a_deadline_and_the_name_that_its_alert_expects(self) -> None:
+        objects = render(BACKUPS, "--set=metrics.serviceMonitor.enabled=true,backup.deadlineSeconds=60", "-n=shop")
+        self.assertEqual(find_all(objects, "replacement"), ["hoard/shop/cache-scatterhoard"])
+        self.assertEqual(find_all(objects["CronJob/cache-scatterhoard-backup"], "activeDeadlineSeconds"), [60])
+
+    def test_a_backup_has_the_password_of_default_or_helm_warns(self) -> None:
+        for line, expected in {
+            "user defaults on >other": "chart",
+            "user default on >own ~* &* +@all": "own",
+            "user default on >own >chart ~* &* +@all": "chart",
+            "user default on >a resetpass >b >own <b allkeys allcommands\r": "own",
+            "user default on nopass ~* +@all": "chart",
+            f"user default on #{'a' * 64} ~* +@all": None,
+            "user default on >own ~* +@all -@admin": None,
+            "user default off": None,
+        }.items():
+            with self.subTest(line):
+                users = f"# user default on >no\n{line}"
+                values = [BACKUPS, "--set=auth.password=chart", f"--set-literal=users.acl={users}"]
+                self.assertEqual("Set backup.user" in notes(*values), expected is None)
+                if expected:
+                    self.assertEqual(backup_environment(render(*values))["HOARD_REQUIREPASS"], expected)
+
+    def test_commands_present_a_certificate_only_if_the_nodes_demand_one(self) -> None:
+        ours = "/etc/hoard-client/tls.crt"
+        for (name, value), expected in {
+            ("HOARD_TLS_AUTH_CLIENTS", "required"): [ours, ours],
+            ("HOARD_TLS_AUTH_CLIENTS", "optional"): [],
+            ("HOARD_CERT", "/own"): ["/own", ours],
+        }.items():
+            variable = f"--set=extraEnv[1].name={name},extraEnv[1].value={value}"
+            found = fields(render(BACKUPS, *VALUES["issuer"], CLIENT_CA, variable))
+            self.assertEqual([it for path, it in found.items() if path.endswith(".HOARD_CERT.value")], expected)
+
+    def test_a_certificate_of_a_public_authority_needs_no_internal_name_and_no_ca_file(self) -> None:
+        objects = render(BACKUPS, *VALUES["public authority"])
+        self.assertNotIn("ca.crt", json.dumps(objects))
+        self.assertEqual(backup_environment(objects)["HOARD_SNI"], "cache.example.com")
+        self.assertEqual(find_all(objects, "serverName"), ["cache.example.com"])
+        self.assertEqual(find_all(objects, "keySecret"), [{"name": "mine", "key": "tls.key"}])
+
+    def test_without_a_password_the_nodes_keep_their_secret(self) -> None:
+        objects = render(*VALUES["no password"])
+        self.assertEqual([it for it in objects if it.startswith("Secret/")], ["Secret/cache-scatterhoard-peers"])
+        self.assertNotIn("HOARD_REQUIREPASS", json.dumps(objects))
+        self.assertNotIn("REDISCLI_AUTH", notes(*VALUES["no password"]))
+
+    def test_labels_annotations_and_volumes_reach_their_objects(self) -> None:
+        objects = render(*VALUES["everything"])
+        node, *jobs = pod_templates(objects)
+        for it in [*objects.values(), node, *jobs]:
+            expected = {"cost": "42", "app.kubernetes.io/name": "scatterhoard"}
+            self.assertLessEqual(expected.items(), it["metadata"]["labels"].items())
+        self.assertEqual(find_all([immutable_fields(objects), find_all(objects, "selector")], "cost"), [])
+        self.assertEqual([find_all(it, "sidecar") for it in [node, *jobs]], [[], ["false", "off"], ["false", "off"]])
+        self.assertEqual(find_all(objects, "serviceAccountName"), ["true"] * 3)
+        self.assertIn("/etc/authorities", find_all(node, "mountPath"))
+        self.assertEqual(find_all(node, "configMap"), [{"name": "authorities"}])
+        service = objects["Service/cache-scatterhoard"]
+        found = [find_all(service, it)[0] for it in ["type", "internal", "loadBalancerSourceRanges"]]
+        self.assertEqual(found, ["LoadBalancer", "true", ["192.0.2.0/24"]])
+
+    def test_a_parent_chart_can_share_its_values_and_omit_the_ids(self) -> None:
+        shutil.copytree(CHART, self.folder / "charts/scatterhoard")
+        (self.folder / "Chart.yaml").write_text("{apiVersion: v2, name: parent, version: 1.0.0}")
+        shared = {"imageRegistry": "mirror.test", "imagePullSecrets": ["a", {"name": "b"}], "storageClass": "fast"}
+        for repository in ["shop/hoard", "registry.example.com:5000/shop/hoard"]:
+            ours = {"image": {"repository": repository, "tag": "1"}, "useGlobal": True, "openShift": True}
+            (self.folder / "values.yaml").write_text(json.dumps({"global": shared, "scatterhoard": ours}))
+            objects = render(chart=self.folder)
+            self.assertEqual(find_all(objects, "image"), ["mirror.test/shop/hoard:1"])
+            self.assertEqual(find_all(objects, "imagePullSecrets"), [[{"name": "a"}, {"name": "b"}]])
+            self.assertEqual(find_all(objects, "storageClassName"), ["fast"])
+            self.assertNotIn(10001, fields(objects).values())
+        self.assertIn("without useGlobal=true", notes("--set=global.storageClass=fast"))
+
+    def test_only_continue_sets_lost_majority(self) -> None:
+        for value, expected in {"continue": "continue", "wait": None, "null": None}.items():
+            variables = self.node_environment(render(f"--set=cluster.lostMajority={value}"))
+            self.assertEqual(variables.get("HOARD_LOST_MAJORITY"), expected)
+
+    def test_the_state_directory_of_the_image_outlives_a_container(self) -> None:
+        directory = re.search(r"HOARD_STATE_DIR=(\S+)", (ROOT / "Dockerfile").read_text())[1]
+        (pod,) = pod_templates(render("--set=persistence.enabled=false"))
+        self.assertIn({"name": "data", "mountPath": directory}, find_all(pod, "volumeMounts")[0])
+        self.assertIn({"name": "data", "emptyDir": {}}, pod["spec"]["volumes"])
+
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {
             "image.repository=": "image.repository is not set",
@@ -172,13 +328,21 @@ class ChartTest(unittest.TestCase):
             "replicaCount=0": "replicaCount",
             "replicaCount=1": "set cluster.minReplicas=1",
             "cluster.replicas=1": "set cluster.minReplicas=1",
+            "cluster.lostMajority=always": "lostMajority",
             "maxmemoryPolicy=lru": "maxmemoryPolicy",
             "resources.limits.memory=2gb": "memory",
             "resources.limits.memory=256Mi": "Set at least 320Mi",
             "resources.limits.memory=8Gi": "Set at least 14Gi",
+            "resources.limits.cpu=500m": "resources.requests.cpu (1) is above its limit (500m)",
+            "resources.requests.memory=4Gi": "raise resources.limits.memory",
+            "backup.enabled=true,backup.resources.limits.memory=128M": "backup.resources.requests.memory (128Mi)",
             f"fullnameOverride={'a' * 46}": "at most 45",
             "auth.password=a,auth.existingSecret=b": "auth.password and auth.existingSecret",
             "users.acl=a,users.existingSecret=b": "users.acl and users.existingSecret",
+            "auth.enabled=false,auth.password=a": "no effect with auth.enabled=false",
+            "extraVolumes[0].name=data": "data, which is in use",
+            "extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/a": "Add this volume",
+            "extraVolumes[0].name=a,extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/var/lib/hoard/": "hide",
             "peers.otherKey=a": "needs peers.existingSecret",
             "tls.enabled=true": "needs one source",
             "tls.existingSecret=a": "without tls.enabled",
@@ -236,8 +400,7 @@ class ChartTest(unittest.TestCase):
 
     def test_the_example_keeps_the_immutable_fields_of_release_5a03514(self) -> None:
         released = subprocess.check_output(["git", "show", f"5a03514:{EXAMPLE}"], cwd=ROOT, text=True)
-        specs = [parse(it)["StatefulSet/hoard"]["spec"] for it in [released, (ROOT / EXAMPLE).read_text()]]
-        self.assertEqual(*(spec | {"template": None} for spec in specs))
+        self.assertEqual(immutable_fields(parse(released)), immutable_fields(parse((ROOT / EXAMPLE).read_text())))
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ import signal
 import socket
 import statistics
 import subprocess
+import threading
 import unittest
 from collections.abc import Iterator
 from pathlib import Path
@@ -100,6 +101,27 @@ def deleted(names: list[str], stop_signal: signal.Signals) -> Iterator[None]:
         shell("kubectl taint nodes --all lost-")
 
 
+@contextlib.contextmanager
+def refused_connections(service: str) -> Iterator[list[str]]:
+    """Collects the addresses that refuse a client. Like kube-proxy, it learns of changes of the Service late."""
+    refused: list[str] = []
+    is_stopped = threading.Event()
+
+    def connect() -> None:
+        while (addresses := kubelet.hosts[service]) and not is_stopped.wait(1):
+            for address in addresses:
+                try:
+                    socket.create_connection((address, 7379), timeout=5).close()
+                except OSError:
+                    refused.append(address)
+
+    kubelet.start_thread(connect)
+    try:
+        yield refused
+    finally:
+        is_stopped.set()
+
+
 class ClusterTest(unittest.TestCase):
     """Steps for one StatefulSet, `name`, and its client."""
 
@@ -108,8 +130,9 @@ class ClusterTest(unittest.TestCase):
 
     def client(self, **options: Any) -> Client:
         service = self.name
-        password = container.read_secret(api.secret, service)["password"].decode()
-        return Client(lambda: kubelet.hosts.get(service, []), {"port": 7379, "password": password} | options)
+        if "password" not in options:
+            options["password"] = container.read_secret(api.secret, service)["password"].decode()
+        return Client(lambda: kubelet.hosts.get(service, []), {"port": 7379} | options)
 
     def start_writer(self, **options: Any) -> None:
         self.writer = Writer(self.client(**options))
@@ -157,9 +180,9 @@ class ClusterTest(unittest.TestCase):
 
 
 class ChartTest(ClusterTest):
-    def install(self, release: str, values: str) -> str:
+    def install(self, release: str, values: str, chart: str | Path = CHART) -> str:
         self.release, self.name = release, f"{release}-scatterhoard"
-        return shell(f"helm install {release} {CHART} --set image.repository=hoard,{values}")
+        return shell(f"helm install {release} '{chart}' --set 'image.repository=hoard,{values}'")
 
     def upgrade_command(self, values: str) -> str:
         return f"helm upgrade {self.release} {CHART} --reuse-values --set '{values}'"
@@ -194,14 +217,16 @@ class ChartTest(ClusterTest):
 
     def test_a_release_keeps_its_keys_from_installation_to_restore(self) -> None:
         backups = "backup.enabled=true,backup.existingClaim=backups,backup.keep=2"
-        notes = self.install("cache", f"image.tag={RELEASED},{backups}")
-        self.assertIn("redis://cache-scatterhoard.default.svc:7379", notes)
+        shell(f"git archive --prefix=released/ 8e669a8:{CHART} | tar --extract --directory '{OUT}'")
+        # With --reuse-values, all upgrades of this release lack the values that were added since.
+        self.install("cache", f"image.tag={RELEASED},{backups}", OUT / "released")
         self.start_writer()
-        printed = shell(re.search(r"export REDISCLI_AUTH=.*", notes)[0] + '; echo -n "$REDISCLI_AUTH"')
-        self.assertEqual(printed, self.writer.client.options["password"])
         self.verify(f"install {RELEASED}")
 
-        self.upgrade("image.tag=")
+        notes = self.upgrade("image.tag=")
+        self.assertIn("redis://cache-scatterhoard.default.svc:7379", notes)
+        printed = shell(re.search(r"export REDISCLI_AUTH=.*", notes)[0] + '; echo -n "$REDISCLI_AUTH"')
+        self.assertEqual(printed, self.writer.client.options["password"])
         self.verify("update")
         self.assertEqual({it["version"][: len(VERSION)] for it in self.status()["members"]}, {VERSION})
         self.hoard("upgrade")
@@ -239,9 +264,13 @@ class ChartTest(ClusterTest):
         print(f"  restore: {len(numbers)} writes kept", flush=True)
 
     def test_a_single_node_with_tls_grows_and_gets_volumes(self) -> None:
-        create_secret("tls", container.certificate("*.default.svc", OUT))
+        create_secret("tls", container.certificate("cache.example.com", OUT))
         tls = {"port": 6379, "ssl": True, "ssl_ca_certs": OUT / "ca.crt", "ssl_check_hostname": False}
-        values = "standalone=true,tls.enabled=true,tls.existingSecret=tls,backup.existingClaim=backups"
+        tls |= {"ssl_certfile": OUT / "tls.crt", "ssl_keyfile": OUT / "tls.key"}
+        values = (
+            "standalone=true,tls.enabled=true,tls.existingSecret=tls,tls.serverName=cache.example.com,"
+            "extraEnv[0].name=HOARD_TLS_CLIENT_CA,extraEnv[0].value=/etc/hoard-tls/ca.crt,backup.existingClaim=backups"
+        )
         self.install("small", f"{values},replicaCount=1,cluster.minReplicas=1,persistence.enabled=false")
         self.start_writer(**tls)
         self.verify("one node")
@@ -257,7 +286,28 @@ class ChartTest(ClusterTest):
         self.delete_pods(self.pod_names(3))
         self.verify("delete all pods")
         numbers = list(self.writer.acknowledged)
-        self.restore("small-copy", f"{values},{self.back_up('encrypted')[0]}", numbers, **tls)
+        values += f",{self.back_up('encrypted')[0]},users.acl=user default on >own ~* &* +@all"
+        self.restore("small-copy", values, numbers, password="own", **tls)
+
+    def test_a_cache_in_memory_continues_after_a_container_restarts_beside_an_absent_pod(self) -> None:
+        self.install("memory", "persistence.enabled=false,cluster.lostMajority=continue,auth.enabled=false")
+        self.start_writer(password=None)
+        self.verify("install")
+        with self.writer.client.connect() as client:
+            self.assertEqual(client.config_get("lost-majority"), {"lost-majority": "continue"})
+        self.refused("cluster.lostMajority=wait", "CONFIG SET lost-majority wait")
+        self.refused("auth.enabled=true", "locked out")
+        self.upgrade("backup.enabled=true,backup.existingClaim=backups")
+        self.assertEqual(len(self.back_up("open")), 1)
+
+        with deleted([f"{self.name}-2"], signal.SIGKILL):
+            # Both remaining nodes now have each acknowledged write, so `continue` gives up none.
+            self.verify_keys("lose a pod")
+            pod = kubelet.pods[f"{self.name}-1"]
+            pod.must_crash.set()
+            wait_for("the end of the container", lambda: not pod.must_crash.is_set())
+            self.verify_keys("restart a container")
+        self.verify("the pod returns")
 
     def test_changes_are_refused_with_steps_that_work(self) -> None:
         storage_class = {"metadata": {"name": "expandable"}, "provisioner": "test", "allowVolumeExpansion": True}
@@ -271,16 +321,20 @@ class ChartTest(ClusterTest):
             "fullnameOverride=other": "Set fullnameOverride=strict-scatterhoard",
             "cluster.replicas=5": "hoard replicas 5 --min 2",
             "cluster.replicas=2": "hoard replicas 2 --min 2 --yes",
+            "cluster.lostMajority=continue": "CONFIG SET lost-majority continue",
             "standalone=true": "standalone cannot change",
             "extraEnv[0].name=HOARD_MAX_VALUE,extraEnv[0].value=1mb": "HOARD_MAX_VALUE in extraEnv cannot change",
             "extraEnv[0].name=HOARD_PARTITIONS,extraEnv[0].value=auto": "hoard partitions auto",
             "persistence.enabled=false": "cannot be turned off",
             "persistence.storageClass=other": "storageClass of existing volumes",
+            "persistence.storageClass=,useGlobal=true,global.storageClass=other": "storageClass of existing volumes",
             "persistence.size=4Gi": "cannot fall below 5Gi",
             "resources.limits.memory=1Gi": "from 1024mb to 426mb",
             "maxmemoryPolicy=volatile-lru": "evicts keys that noeviction keeps",
             "tls.enabled=true,tls.existingSecret=other": "tls.mode=optional",
             "restore.from=a,backup.existingClaim=backups": "only to `helm install`",
+            "tls.enabled=true,tls.existingSecret=other,tls.clientSecret=missing": "does not exist",
+            "auth.enabled=false": "everyone who reaches a pod",
             "auth.existingSecret=missing": "does not exist",
             "auth.existingSecret=strict-scatterhoard": "Helm would then delete",
             "peers.existingSecret=other": "would reject each other",
@@ -304,8 +358,10 @@ class ChartTest(ClusterTest):
         values = "persistence.mode=always,cluster.minReplicas=1,users.acl=user shop on >secret ~* +@all"
         refusal = self.refused(values, "ACL LOAD")
         shell(commands_in(refusal))
-        self.upgrade(f"{values},{confirmation_in(refusal)}")
-        self.verify("change the mode, the minimum and the users")
+        with refused_connections(self.name) as refused:
+            self.upgrade(f"{values},{confirmation_in(refusal)}")
+            self.verify("change the mode, the minimum and the users")
+        self.assertEqual(refused, [])
         # The confirmation is still among the values, but has expired.
         self.refused("resources.limits.memory=1Gi", "To confirm")
         self.assertEqual(self.status()["persistence"]["mode"], "always")

@@ -97,6 +97,7 @@
 
 {{- define "hoard.checkVolumes" -}}
 {{- $new := .root.Values.persistence }}
+{{- $class := include "hoard.storageClass" .root }}
 {{- $orphan := printf "%s delete statefulset %s --cascade=orphan" .kubectl .name }}
 {{- if not .oldEnv.HOARD_DATA_DIR }}
   {{- if and $new.enabled .set (eq .count 1) }}
@@ -112,7 +113,7 @@
   {{- $old := (dig "spec" "volumeClaimTemplates" (list $claim) .set | first).spec }}
   {{- $size := $old.resources.requests.storage }}
   {{- $growth := sub (include "hoard.mebibytes" $new.size) (include "hoard.mebibytes" $size) }}
-  {{- if and (ne ($old.storageClassName | default "") $new.storageClass) (or .set $new.storageClass) }}
+  {{- if and (ne ($old.storageClassName | default "") $class) (or .set $class) }}
     {{- include "hoard.refuse" (list . (print "persistence.storageClass of existing volumes cannot change. " (include "hoard.stepsToReplace" .))) }}
   {{- else if and (lt $growth 0) .set }}
     {{- include "hoard.refuse" (list . (printf "persistence.size cannot fall below %s: volumes do not shrink. %s" $size (include "hoard.stepsToReplace" .))) }}
@@ -185,9 +186,17 @@
     {{- end }}
   {{- end }}
 {{- end }}
+{{- with $values.tls.clientSecret }}
+  {{- if not (lookup "v1" "Secret" $namespace .) }}
+    {{- include "hoard.refuse" (list $ (printf "tls.clientSecret names the Secret %s, which does not exist, so a replaced pod would not start. Create it first." .)) }}
+  {{- end }}
+{{- end }}
 
 {{- $password := .newEnv.HOARD_REQUIREPASS }}
-{{- if and (deepEqual $password .oldEnv.HOARD_REQUIREPASS) (not $values.auth.existingSecret) (not $values.auth.password) }}
+{{- if ne (empty $password) (empty .oldEnv.HOARD_REQUIREPASS) }}
+  {{- $effect := empty $password | ternary "everyone who reaches a pod can read and change all keys, and clients that send a password get an error" "clients without the password are locked out" }}
+  {{- include "hoard.askToConfirm" (list . (printf "With this change of auth.enabled, %s." $effect)) }}
+{{- else if and $password (deepEqual $password .oldEnv.HOARD_REQUIREPASS) (not $values.auth.existingSecret) (not $values.auth.password) }}
   {{- if not (lookup "v1" "Secret" $namespace .name) }}
     {{- include "hoard.refuse" (list . (printf "The Secret %s was deleted, and a new password would lock out the clients. Create it again from `helm get manifest`, or set auth.password." .name)) }}
   {{- end }}

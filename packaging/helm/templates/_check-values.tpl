@@ -23,6 +23,20 @@
   {{- $errors = append $errors "resources.limits.memory leaves too little for keys: the process itself needs 256Mi. Set at least 320Mi." }}
 {{- end }}
 
+{{- /* Helm merges these with the defaults. Up to 1.33, Kubernetes accepts a StatefulSet whose pods it then refuses. */}}
+{{- $containers := dict "resources" $values.resources }}
+{{- if or $values.backup.enabled $values.restore.from }}
+  {{- $_ := set $containers "backup.resources" ($values.backup.resources | default dict) }}
+{{- end }}
+{{- range $path, $resources := $containers }}
+  {{- range $kind, $request := $resources.requests }}
+    {{- $limit := get ($resources.limits | default dict) $kind }}
+    {{- if and $request $limit (gt (include "hoard.number" $request | float64) (include "hoard.number" $limit | float64)) }}
+      {{- $errors = append $errors (printf "%s.requests.%s (%v) is above its limit (%v), so Kubernetes would create no pod. Lower it, or raise %s.limits.%s." $path $kind $request $limit $path $kind) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- $sizeMin := add (mul 3 $maxmemory) 1024 }}
 {{- if and $values.persistence.enabled (lt (include "hoard.mebibytes" $values.persistence.size | int) $sizeMin) }}
   {{- $errors = append $errors (printf "persistence.size is too small for resources.limits.memory=%s: a full disk rejects writes. Set at least %dGi." $values.resources.limits.memory (div (add $sizeMin 1023) 1024)) }}
@@ -30,6 +44,9 @@
 
 {{- if and $values.auth.password $values.auth.existingSecret }}
   {{- $errors = append $errors "auth.password and auth.existingSecret are both set. Remove one." }}
+{{- end }}
+{{- if and (or $values.auth.password $values.auth.existingSecret) (not (include "hoard.passwordRef" .)) }}
+  {{- $errors = append $errors "auth.password and auth.existingSecret have no effect with auth.enabled=false. Remove them, or set it to true." }}
 {{- end }}
 {{- if and $values.users.acl $values.users.existingSecret }}
   {{- $errors = append $errors "users.acl and users.existingSecret are both set. Remove one." }}
@@ -41,8 +58,8 @@
 {{- $sources := list $values.tls.existingSecret $values.tls.certManager.enabled | compact | len }}
 {{- if and $values.tls.enabled (ne $sources 1) }}
   {{- $errors = append $errors "tls.enabled needs one source of the certificate. Set either tls.existingSecret or tls.certManager.enabled=true." }}
-{{- else if and $sources (not $values.tls.enabled) }}
-  {{- $errors = append $errors "tls.existingSecret and tls.certManager.enabled have no effect without tls.enabled=true. Set it, or remove them." }}
+{{- else if and (or $sources $values.tls.clientSecret) (not $values.tls.enabled) }}
+  {{- $errors = append $errors "tls.existingSecret, tls.clientSecret and tls.certManager.enabled have no effect without tls.enabled=true. Set it, or remove them." }}
 {{- end }}
 
 {{- if and (or $values.backup.enabled $values.restore.from) (not $values.backup.existingClaim) }}
@@ -56,14 +73,29 @@
   {{- $errors = append $errors "The NetworkPolicy would block Prometheus. Select its pods in networkPolicy.httpFrom." }}
 {{- end }}
 
-{{- /* The ports and the data folder are reserved even if this release has no variable for them. */}}
-{{- $reserved := list "HOARD_STANDALONE" "HOARD_LISTEN" "HOARD_ANY_KEY" "HOARD_HTTP" "HOARD_PEER" "HOARD_DATA_DIR" "HOARD_FSYNC" }}
+{{- /* The ports, the data folder and the password are reserved even if this release has no variable for them. */}}
+{{- $reserved := list "HOARD_STANDALONE" "HOARD_LISTEN" "HOARD_ANY_KEY" "HOARD_HTTP" "HOARD_PEER" "HOARD_DATA_DIR" "HOARD_FSYNC" "HOARD_REQUIREPASS" }}
 {{- range include "hoard.env" . | fromYamlArray }}
   {{- $reserved = append $reserved .name }}
 {{- end }}
 {{- range $values.extraEnv }}
   {{- if has .name $reserved }}
     {{- $errors = append $errors (printf "extraEnv has %s, which the chart controls. Remove it; `helm show values` lists the values to use." .name) }}
+  {{- end }}
+{{- end }}
+
+{{- $volumes := list }}
+{{- range $values.extraVolumes }}
+  {{- if has .name (concat $volumes (list "data" "secret" "tls" "client" "users")) }}
+    {{- $errors = append $errors (printf "extraVolumes has the name %s, which is in use. Choose another one." .name) }}
+  {{- end }}
+  {{- $volumes = append $volumes .name }}
+{{- end }}
+{{- range $values.extraVolumeMounts }}
+  {{- if not (has .name $volumes) }}
+    {{- $errors = append $errors (printf "extraVolumeMounts has the name %s. Add this volume to extraVolumes." .name) }}
+  {{- else if regexMatch "^(/var/lib/hoard(/data(/.*)?)?|/etc/hoard(-tls|-client|-users)?)$" (clean .mountPath) }}
+    {{- $errors = append $errors (printf "extraVolumeMounts would hide the files of the node in %s. Choose another path." .mountPath) }}
   {{- end }}
 {{- end }}
 

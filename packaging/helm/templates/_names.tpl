@@ -7,13 +7,9 @@
 {{- end }}
 {{- end }}
 
-{{/* The name of the client Service in DNS. Commands expect it in the certificate. */}}
+{{/* The name of the client Service in DNS. */}}
 {{- define "hoard.host" -}}
 {{ include "hoard.name" . }}.{{ .Release.Namespace }}.svc
-{{- end }}
-
-{{- define "hoard.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}
 
 {{/* The labels of all pods, including those of Jobs. */}}
@@ -33,11 +29,13 @@ app.kubernetes.io/component: node
 {{- $labels := dict "helm.sh/chart" $chart "app.kubernetes.io/managed-by" .root.Release.Service -}}
 name: {{ print (include "hoard.name" .root) (.suffix | default "") | quote }}
 namespace: {{ .root.Release.Namespace | quote }}
-labels: {{- merge $labels (include "hoard.releaseLabels" .root | fromYaml) (.labels | default dict) | toYaml | nindent 2 }}
+labels: {{- merge $labels (include "hoard.releaseLabels" .root | fromYaml) (.labels | default dict) (.root.Values.commonLabels | default dict) | toYaml | nindent 2 }}
 {{- end }}
 
+{{/* Empty with auth.enabled=false. The value is absent after an upgrade from 0.1.2 with --reuse-values. */}}
 {{- define "hoard.passwordRef" -}}
-{{- if .Values.auth.existingSecret -}}
+{{- if eq (toString .Values.auth.enabled) "false" -}}
+{{- else if .Values.auth.existingSecret -}}
 {name: {{ .Values.auth.existingSecret | quote }}, key: {{ .Values.auth.existingSecretPasswordKey | quote }}}
 {{- else -}}
 {name: {{ include "hoard.name" . | quote }}, key: password}

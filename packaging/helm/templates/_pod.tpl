@@ -17,7 +17,11 @@
 - {name: HOARD_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
 - {name: HOARD_EXCLUSIVE_NAME, value: "yes"}
 - {name: HOARD_JOIN, value: {{ append $join (print $name "-pods:16379") | join "," | quote }}}
-- {name: HOARD_REQUIREPASS, valueFrom: {secretKeyRef: {{ include "hoard.passwordRef" . }}}}
+{{- with include "hoard.passwordRef" . }}
+- {name: HOARD_REQUIREPASS, valueFrom: {secretKeyRef: {{ . }}}}
+{{- else }}
+- {name: HOARD_PROTECTED_MODE, value: "no"}
+{{- end }}
 - {name: HOARD_SECRET_FILE, value: /etc/hoard/peers}
 {{- if .Values.peers.otherKey }}
 - {name: HOARD_OTHER_SECRET_FILE, value: /etc/hoard/other-peers}
@@ -52,21 +56,25 @@
 - {name: HOARD_ADVERTISE_HOSTNAME, value: {{ printf "$(HOARD_NAME).%s-pods.%s.svc" $name .Release.Namespace | quote }}}
 - {name: HOARD_PREFERRED_ENDPOINT_TYPE, value: hostname}
 {{ include "hoard.commandTlsEnv" . }}
+{{- if and (include "hoard.clientSecret" .) (not (pick (include "hoard.extraEnv" . | fromJson) "HOARD_CERT" "HOARD_KEY")) }}
+{{ include "hoard.clientCertificateEnv" . }}
 {{- end }}
 {{- end }}
-
-{{/* For commands such as `hoard status`. They reach the members by IP addresses, which the certificate lacks. */}}
-{{- define "hoard.commandTlsEnv" -}}
-- {name: HOARD_CACERT, value: /etc/hoard-tls/ca.crt}
-- {name: HOARD_SNI, value: {{ include "hoard.host" . | quote }}}
 {{- end }}
 
 {{/* The fields that the pods of nodes and of Jobs share. */}}
 {{- define "hoard.podFields" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- range $field, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- $context := .Values.podSecurityContext }}
+{{- if and .Values.openShift $context }}
+  {{- $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}
+{{- end }}
+securityContext: {{- toYaml $context | nindent 2 }}
+{{- with include "hoard.imagePullSecrets" . }}
+imagePullSecrets: {{ . }}
+{{- end }}
+{{- range $field, $value := pick .Values "serviceAccountName" "nodeSelector" "tolerations" "priorityClassName" }}
 {{- if $value }}
 {{ dict $field $value | toYaml }}
 {{- end }}
@@ -105,7 +113,7 @@ securityContext:
 {{- $_ := set $affinity "podAntiAffinity" ($affinity.podAntiAffinity | default $antiAffinity) }}
 {{- $resources := merge (deepCopy .Values.resources) (dict "requests" (pick .Values.resources.limits "memory")) -}}
 metadata:
-  labels: {{- merge (deepCopy $labels) (.Values.podLabels | default dict) | toYaml | nindent 4 }}
+  labels: {{- merge (deepCopy $labels) (.Values.podLabels | default dict) (.Values.commonLabels | default dict) | toYaml | nindent 4 }}
   {{- with $annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -141,6 +149,7 @@ spec:
         - {name: sentinel, containerPort: 26379}
         {{- end }}
       resources: {{- toYaml $resources | nindent 8 }}
+      lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
       startupProbe:
         httpGet: {path: "/ready?cluster", port: http}
         periodSeconds: 2
@@ -161,8 +170,14 @@ spec:
         {{- if .Values.tls.enabled }}
         - {name: tls, mountPath: /etc/hoard-tls, readOnly: true}
         {{- end }}
+        {{- if include "hoard.clientSecret" . }}
+        - {name: client, mountPath: /etc/hoard-client, readOnly: true}
+        {{- end }}
         {{- if $hasUsers }}
         - {name: users, mountPath: /etc/hoard-users, readOnly: true}
+        {{- end }}
+        {{- with .Values.extraVolumeMounts }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumes:
     - name: secret
@@ -176,12 +191,18 @@ spec:
     {{- if .Values.tls.enabled }}
     - {name: tls, secret: {secretName: {{ include "hoard.tlsSecret" . | quote }}}}
     {{- end }}
+    {{- with include "hoard.clientSecret" . }}
+    - {name: client, secret: {secretName: {{ quote . }}}}
+    {{- end }}
     {{- if $hasUsers }}
     - name: users
       secret: {secretName: {{ .Values.users.existingSecret | default (print (include "hoard.name" .) "-users") | quote }}}
     {{- end }}
+    {{- with .Values.extraVolumes }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
     {{- if not .Values.persistence.enabled }}
-    # For the state file.
+    # For --state-dir, whose files a restarted container needs.
     - {name: data, emptyDir: {}}
     {{- end }}
 {{- end }}

@@ -3,7 +3,7 @@
 {{ lookup "v1" "Secret" .root.Release.Namespace .name | dig "data" .key (randAlphaNum 48 | b64enc) }}
 {{- end }}
 
-{{- if not .Values.auth.existingSecret }}
+{{- if and (include "hoard.passwordRef" .) (not .Values.auth.existingSecret) }}
 {{- $kept := include "hoard.keptSecret" (dict "root" . "name" (include "hoard.name" .) "key" "password") }}
 ---
 apiVersion: v1
@@ -32,4 +32,7 @@ kind: Secret
 metadata: {{- include "hoard.metadata" (dict "root" $ "suffix" "-users") | nindent 2 }}
 data:
   users.acl: {{ b64enc . | quote }}
+  {{- with include "hoard.aclPassword" $ }}
+  password: {{ b64enc . | quote }}
+  {{- end }}
 {{- end }}

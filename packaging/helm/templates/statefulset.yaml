@@ -19,11 +19,14 @@ spec:
   template: {{- include "hoard.pod" . | nindent 4 }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:
-    - metadata: {name: data}
+    # Kubernetes would add the first two fields, which Argo CD then reports as a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: data}
       spec:
         accessModes: [ReadWriteOnce]
         resources: {requests: {storage: {{ .Values.persistence.size | quote }}}}
-        {{- with .Values.persistence.storageClass }}
+        {{- with include "hoard.storageClass" . }}
         storageClassName: {{ quote . }}
         {{- end }}
   {{- end }}
