@@ -353,7 +353,6 @@ pub(crate) fn receive_reports(core: &ControlContext, request: ReportRequest) {
 
 #[cfg(test)]
 mod tests {
-    use scatterhoard_cluster::LinkFault;
     use scatterhoard_ring::{
         ClusterId, ClusterMap, ClusterSettings, Endpoints, Epoch, Generation, Member, MemberState,
     };

@@ -104,11 +104,10 @@ fn a_waiting_node_creates_a_cluster_on_request() {
             .is_ok_and(|answer| answer.status == 503 && answer.body.contains(output))
     };
     wait_until("it listens", TIMEOUT, || not_ready("not a member of a cluster yet"));
-    let (code, output) = run(&["recover", "--http", &http_addr]);
-    assert!(
-        code == Some(1) && output.contains("not a member of a cluster yet"),
-        "{code:?} {output}"
-    );
+    wait_until("it names the missing node", TIMEOUT, || {
+        let (code, output) = run(&["recover", "--http", &http_addr]);
+        code == Some(1) && output.contains("waits for 127.0.0.1:1")
+    });
 
     let (code, output) = run(&["bootstrap", "--http", &http_addr]);
     assert!(
