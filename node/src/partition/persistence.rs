@@ -79,7 +79,11 @@ fn latest_time(core: &PartitionContext) -> UnixMillis {
 pub(crate) async fn close(core: &PartitionContext) {
     let Some(storage) = &core.shared.storage else { return };
     let map = core.shared.cluster_map.newest().filter(|_| core.shared.is_admitted());
-    let has_left = map.as_ref().is_some_and(|map| !map.members.contains_key(&core.shared.node));
+    // The folder of the tie-breaker needs its map for a ballot.
+    let has_left = map.as_ref().is_some_and(|map| {
+        !map.members.contains_key(&core.shared.node)
+            && map.recovery.tie_breaker.as_ref().is_none_or(|it| it.0 != core.shared.node)
+    });
     if let Some(map) = map {
         let _logged = storage.folder.save_map(map).await;
         if core.shared.wall.is_synced() {

@@ -4,7 +4,7 @@ use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
 use scatterhoard_tests::sim::DiskFault::{NewPartitionFiles, Stalled};
 use scatterhoard_tests::sim::Outage::{Kill, PowerCut, Stop};
-use scatterhoard_tests::sim::{Cluster, Port, SimDisk};
+use scatterhoard_tests::sim::{Cluster, Port, ProcessState, SimDisk};
 
 use super::{ALL, SECOND, Scenario, builder, sample, seed, send};
 
@@ -142,6 +142,18 @@ fn a_removed_node_lets_one_of_the_other_two_continue() {
         it.cluster.heal();
         it.verify();
     }
+}
+
+#[test]
+fn a_removed_node_that_was_only_cut_off_breaks_the_tie_too() {
+    let mut it = Scenario::new(3, EverySecond);
+    it.cluster.isolate(3);
+    it.cluster.wait_until("n3 is removed", |it| it.members_known_to(1) == 2);
+    it.cluster.wait(3 * SECOND);
+    it.cluster.kill(1);
+    it.cluster.heal();
+    it.cluster.wait_until("n3 starts again", |it| it.process_state(3) == ProcessState::Joining);
+    it.verify();
 }
 
 #[test]
