@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_cluster::LinkFault;
 use scatterhoard_ring::{ClusterMap, GroupId, NodeId};
 use tokio::time::Instant;
 
@@ -13,6 +14,7 @@ use crate::admin::status;
 use crate::clock::WallClock as _;
 use crate::control::clock_step;
 use crate::control::health;
+use crate::control::links::{self, LinkGraph};
 use crate::partition::{queues, start_time};
 
 /// Age at which a pending write counts as stalled. Workers write within seconds.
@@ -44,11 +46,13 @@ pub(super) struct Tolerance<'a> {
     core: &'a AdminContext,
     map: &'a ClusterMap,
     failed_disks: BTreeSet<NodeId>,
+    links: LinkGraph,
 }
 
 impl<'a> Tolerance<'a> {
     pub(super) fn new(core: &'a AdminContext, map: &'a ClusterMap) -> Self {
-        Self { core, map, failed_disks: health::members_with_failed_disks(&core.control) }
+        let failed_disks = health::members_with_failed_disks(&core.control);
+        Self { core, map, failed_disks, links: links::graph(&core.control, map) }
     }
 
     /// Number of further nodes or disks that may fail before the group accepts no writes.
@@ -68,7 +72,13 @@ impl<'a> Tolerance<'a> {
                 && status::is_responsive(self.core, node)
                 && !self.failed_disks.contains(&node)
         };
-        voters.iter().filter(works).count().saturating_sub(voters.len() / 2 + 1)
+        let mut connected = BTreeSet::from_iter(voters.iter().filter(works).copied());
+        for (from, to) in self.links.links_with(LinkFault::Broken) {
+            if connected.contains(&from) {
+                connected.remove(&to);
+            }
+        }
+        connected.len().saturating_sub(voters.len() / 2 + 1)
     }
 }
 

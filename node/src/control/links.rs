@@ -122,9 +122,7 @@ fn observe(
             Signs::OnlyGossip
         } else if peers.is_unresponsive(node) {
             Signs::Silence
-        } else if !core.health.is_resuming(now)
-            && core.gossip.lock().as_ref().is_some_and(|it| it.is_udp_blocked(addr))
-        {
+        } else if core.gossip.lock().as_ref().is_some_and(|it| it.is_udp_blocked(addr)) {
             Signs::OnlyTcp
         } else {
             Signs::Answers

@@ -385,7 +385,11 @@ fn listed(map: &ClusterMap) -> impl Iterator<Item = (NodeId, SocketAddr)> {
 fn node_name(map: &ClusterMap, node: NodeId) -> String {
     let member = map.members.get(&node).map(|it| (&it.name, it.endpoints.peer));
     let known = member.or_else(|| map.removed_members.get(&node).map(|it| (&it.name, it.peer)));
-    known.map_or_else(|| node.to_string(), |(name, peer)| format!("{name} ({peer})"))
+    match known {
+        None => node.to_string(),
+        Some((name, peer)) if *name == peer.to_string() => name.clone(),
+        Some((name, peer)) => format!("{name} ({peer})"),
+    }
 }
 
 /// All groups without a quorum, each with the decision about it, from answers that are collected now.

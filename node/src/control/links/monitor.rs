@@ -29,18 +29,26 @@ pub(super) enum Signs {
 pub(super) struct LinkMonitor {
     /// Observations of [`Signs::OnlyGossip`] since the last answer.
     confirmations_count: u32,
+    /// Consecutive observations of [`Signs::OnlyTcp`]. After a complete cut or a standstill, datagrams are missed first.
+    only_tcp_count: u32,
     probation: Probation,
 }
 
 impl Default for LinkMonitor {
     fn default() -> Self {
-        Self { confirmations_count: 0, probation: Probation::new(PROBATION_MIN, PROBATION_MAX) }
+        Self {
+            confirmations_count: 0,
+            only_tcp_count: 0,
+            probation: Probation::new(PROBATION_MIN, PROBATION_MAX),
+        }
     }
 }
 
 impl LinkMonitor {
     /// Adds an observation, and returns the state of the link.
     pub(super) fn observe(&mut self, now: Instant, signs: Signs) -> Option<LinkFault> {
+        self.only_tcp_count =
+            if signs == Signs::OnlyTcp { self.only_tcp_count.saturating_add(1) } else { 0 };
         match signs {
             Signs::Answers | Signs::OnlyTcp => {
                 self.confirmations_count = 0;
@@ -58,7 +66,7 @@ impl LinkMonitor {
         } else if self.probation.is_active() {
             Some(LinkFault::Recovering)
         } else {
-            (signs == Signs::OnlyTcp).then_some(LinkFault::NoUdp)
+            (self.only_tcp_count >= CONFIRMATIONS_COUNT).then_some(LinkFault::NoUdp)
         }
     }
 }

@@ -18,8 +18,8 @@ impl Collection {
         };
         match reason {
             Reason::Absent(nodes) if self.cluster_map.persistence.is_on() => format!(
-                "waits for {}. Start each node with its newest folder. If a process or folder is gone for ever: \
-                 `hoard recover --ended NAME`",
+                "waits for {}. Start each node with its newest folder. If a process or folder is gone for ever, \
+                 and not only unreachable from here: `hoard recover --ended NAME`",
                 all(nodes)
             ),
             Reason::Absent(nodes) => {
