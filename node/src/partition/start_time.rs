@@ -39,16 +39,15 @@ pub(super) async fn correct(
         if map.versions.allows(Feature::DiskLoad) { CEILING_LAG_MS_MAX } else { AHEAD_MS_MAX };
     // Each lost generation may have begun with the same data, and added a margin.
     let margin_ms = (u64::from(lost_count) + 1) * lag_ms;
-    let are_tokens_ahead =
-        tokens > stamp.plus(TOKENS_AHEAD_MS_MAX) || lost_count > 0 && latest.plus(margin_ms) > now;
+    let are_tokens_ahead = tokens > stamp.plus(TOKENS_AHEAD_MS_MAX);
+    let may_have_been_ahead = map.persistence.is_on() && (latest > far || lost_count > 0);
     // Earlier releases would not advance the tokens.
-    let is_allowed = map.persistence.is_on() && map.versions.allows(Feature::TimeReset);
-    if !is_allowed || latest <= far && !are_tokens_ahead {
+    if !map.versions.allows(Feature::TimeReset) || !(are_tokens_ahead || may_have_been_ahead) {
         return false;
     }
     let counted = tokens.plus(now.millis().saturating_sub(stamp.millis()));
     store.skip_versions(counted.max(latest).plus(margin_ms));
-    if stamp > far {
+    if stamp > far && map.persistence.is_on() {
         let ahead_ms = latest.millis() - now.millis();
         warn!(ahead_ms, "time of a partition is ahead of the clocks, and goes back");
         store.set_time(latest);
