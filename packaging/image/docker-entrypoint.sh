@@ -7,6 +7,8 @@ set -euo pipefail
 has_settings() {
   local name
   for name in "${!HOARD_@}"; do
+    # Kubernetes sets these for each Service whose name begins with hoard.
+    if [[ $name =~ _SERVICE_(HOST|PORT)|_PORT_[0-9] || ${!name} == @(tcp|udp)://* ]]; then continue; fi
     if [[ -n ${!name} && $name=${!name} != HOARD_STATE_DIR=/var/lib/hoard ]]; then return 0; fi
   done
   return 1
@@ -18,7 +20,7 @@ run_as() {
   local id groups
   id=$(id -u "$1")
   shift
-  if ((EUID != 0)); then exec "$@"; fi
+  if ((EUID != 0)) || [[ -n ${SKIP_DROP_PRIVS:-} ]]; then exec "$@"; fi
   # The groups of --group-add stay, and that of root goes.
   groups=$(id -G | tr ' ' '\n' | sed "s/^0$/$id/" | paste -sd ,)
   become=(setpriv --reuid "$id" --regid "$id" --groups "$groups")

@@ -85,6 +85,18 @@ class InPlaceOfRedis(Case):
         node = self.start("--protected-mode no")
         self.assertEqual((node.ask("set k 1"), node.open_ports()), ("OK", {6379, 7379}))
 
+    def test_the_port_of_a_file_is_kept(self):
+        self.data.mkdir()
+        (self.data / "redis.conf").write_text("requirepass pw\nport 6400\n")
+        for command, variables in [("--config redis.conf", {}), ("redis-server", {"HOARD_CONFIG": "redis.conf"})]:
+            node = self.start(command, environment=variables, healthcheck={})
+            self.assertEqual(node.open_ports(), {6400, 7400})
+            node.stop()
+
+    def test_variables_of_a_kubernetes_service_are_no_settings(self):
+        variables = {"HOARD_SERVICE_HOST": "192.0.2.1", "HOARD_PORT": "tcp://192.0.2.1:1", "HOARD_PORT_1_TCP_PORT": "1"}
+        self.assertEqual(self.start("", environment=variables).user(), REDIS_USER)
+
     def test_without_save_rules_a_new_container_loads_the_last_save(self):
         command = "--save '' --requirepass -pw"
         node = self.start(command)
@@ -117,6 +129,9 @@ class AsHoard(Case):
             self.assertEqual((node.user(), node.open_ports()), (HOARD_USER, set()))
             self.assertEqual(node.execute("test", "-f", f"/{folder}/map").returncode, 0)
             self.assertEqual((list(self.data.iterdir()), self.data.stat().st_uid), ([], 0))
+
+    def test_a_variable_keeps_root(self):
+        self.assertEqual(self.start("node", environment={"SKIP_DROP_PRIVS": "1"}).user(), 0)
 
     def test_other_commands_run(self):
         for command, text in [

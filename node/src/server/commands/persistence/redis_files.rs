@@ -33,6 +33,9 @@ use crate::shared::Shared;
 use crate::storage::redis_folder::{FileKind, NewFile, RedisFolder, Role};
 use crate::storage::{FileError, FoundFiles};
 
+/// Pause after the record could not be written.
+const RECORD_RETRY_PAUSE: Duration = Duration::from_secs(5);
+
 /// Interval at which a node looks for automatic snapshots.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -182,7 +185,11 @@ impl RedisFiles {
         match self.run(RedisFolder::end_only_copy).await {
             Ok(false) => {}
             Ok(true) => info!("the keys have other copies now; a start no longer loads the dump"),
-            Err(error) => warn!(%error, "cannot record that a start must not load the dump"),
+            Err(error) => {
+                warn!(%error, "cannot record that a start must not load the dump");
+                self.state.lock().may_have_only_copy = true;
+                tokio::time::sleep(RECORD_RETRY_PAUSE).await;
+            }
         }
     }
 
@@ -317,7 +324,11 @@ impl RedisFiles {
         // The cluster port of a standalone node has none of the keys that the files stand for.
         let map = core.shared.cluster_map.newest();
         let is_sharded = map.is_some_and(|it| it.settings.any_key_database_0 == Sharding::Sharded);
-        let port = if is_sharded { self.state.lock().port } else { Origin::AnyKey };
+        let port = if is_sharded && role(core) != Role::OnlyCopy {
+            self.state.lock().port
+        } else {
+            Origin::AnyKey
+        };
         let mut export = Export::begin(core, port, ExportContent::All, options)?;
         let mut files = Vec::new();
         for &kind in kinds {
