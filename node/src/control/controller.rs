@@ -202,10 +202,6 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             core.leader_reports.record_epoch(node, live.meta.epoch);
         }
         let known = core.leader_reports.known_members(&map);
-        let slow = health::members_slow_for(core, health::REASSIGN_AFTER);
-        let slow_for_long = health::members_slow_for(core, health::RELIEVE_AFTER);
-        let free_bytes = memory::free_bytes_by_node(&view);
-        let departing = core.leader_reports.departing(&map);
         let is_connected =
             |node| core.shared.peers.is_connected(node) && !core.shared.peers.is_unresponsive(node);
         let disconnected = alive
@@ -213,23 +209,22 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             .copied()
             .filter(|&it| it != core.shared.node && !is_connected(it))
             .collect();
-        let alive = alive.clone();
         let links = links::graph(core, &map);
         let failed_disks = health::members_with_failed_disks(core);
         let silent = &unseen.unseen_for(SILENT_AFTER) - &core.recovery.returning.lock();
         let unable = &failed_disks | &silent;
         let held = reports.keys().copied().filter(|&group| map.holds_writes(group)).collect();
         let observed = Observed {
-            alive,
+            alive: alive.clone(),
             known,
             disconnected,
             has_broken_links: !links.is_complete(),
             unreachable: links.links_with(LinkFault::Broken).collect(),
-            slow,
-            slow_for_long,
+            slow: health::members_slow_for(core, health::REASSIGN_AFTER),
+            slow_for_long: health::members_slow_for(core, health::RELIEVE_AFTER),
             failed_disks,
-            free_bytes,
-            departing,
+            free_bytes: memory::free_bytes_by_node(&view),
+            departing: core.leader_reports.departing(&map),
             silent,
             faltering: &unable - &lasting(&mut unseen.unable_since, &unable, replace_after(&map)),
             overdue: unseen.unseen_for(replace_after(&map)),

@@ -110,10 +110,11 @@ impl<'a> ClusterLoad<'a> {
         // Clients wait for all replicas of a new database.
         let is_new =
             || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
+        let is_unreachable = self.is_out_of_reach(group, node)
+            || self.observed.disconnected.contains(&node) && is_new();
         self.candidates.contains(&node)
-            && !self.is_out_of_reach(group, node)
+            && !is_unreachable
             && !self.observed.failed_disks.contains(&node)
-            && !(self.observed.disconnected.contains(&node) && is_new())
             && self.has_memory(node, bytes)
     }
 

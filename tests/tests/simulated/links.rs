@@ -76,6 +76,7 @@ fn the_third_node_leads_while_a_link_is_cut() {
         assert_eq!(cluster.controller_leader(), third);
         let link = format!("fail between n{} and n{}", one.min(other), one.max(other));
         assert_all_say(&mut cluster, &link);
+        assert_eq!(cluster.describe().matches(r#""tolerated_failures":1"#).count(), 0);
         cluster.heal();
         cluster.wait_stable();
     }
