@@ -68,6 +68,7 @@ pub(super) struct Host {
     syscalls: RefCell<Option<mpsc::UnboundedSender<Syscall>>>,
     process: RefCell<Option<Process<ProcessState>>>,
     process_state: Arc<Mutex<ProcessState>>,
+    rejoins: Arc<Mutex<bool>>,
     leave: RefCell<Arc<Notify>>,
     /// True if the present or last process was requested to leave.
     pub(super) is_leaving: Cell<bool>,
@@ -112,6 +113,7 @@ impl Host {
             syscalls: RefCell::default(),
             process: RefCell::default(),
             process_state: Arc::new(Mutex::new(ProcessState::Joining)),
+            rejoins: Arc::default(),
             leave: RefCell::default(),
             is_leaving: Cell::default(),
             stop: RefCell::default(),
@@ -206,6 +208,9 @@ impl Host {
                 }
                 *self.process_state.lock() = ended;
                 process.take();
+            } else if std::mem::take(&mut *self.rejoins.lock()) {
+                self.processes_count.set(self.processes_count.get() + 1);
+                invariants.node_rejoined(self.number);
             }
         } else if self.start_requested.take() {
             *process = self.start_process();
@@ -248,7 +253,12 @@ impl Host {
         self.stop.replace(Arc::clone(&stop));
         self.leave.replace(Arc::clone(&leave));
         self.is_leaving.set(false);
-        let lines = Channels { leave, stop, process_state: Arc::clone(&self.process_state) };
+        let lines = Channels {
+            leave,
+            stop,
+            process_state: Arc::clone(&self.process_state),
+            rejoins: Arc::clone(&self.rejoins),
+        };
         let config = self.config.borrow().clone();
         Some(Process::start_node(
             self.number,

@@ -136,6 +136,11 @@ impl Invariants {
         state.handovers.set_starved(host, false);
     }
 
+    /// Records that a new node has started in the process of a removed one. It counts as a new process of the same release.
+    pub(super) fn node_rejoined(&self, host: usize) {
+        *self.0.borrow_mut().process_numbers.entry(host).or_default() += 1;
+    }
+
     /// Records that a host's process gets less than its share of CPU time, or no longer.
     pub(super) fn set_starved(&self, host: usize, starves: bool) {
         self.0.borrow_mut().handovers.set_starved(host, starves);

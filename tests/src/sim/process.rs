@@ -74,6 +74,8 @@ pub(super) struct Channels {
     pub(super) leave: Arc<Notify>,
     pub(super) stop: Arc<Notify>,
     pub(super) process_state: Arc<Mutex<ProcessState>>,
+    /// Set before a new node starts in this process, and cleared when the invariants count it as a new process.
+    pub(super) rejoins: Arc<Mutex<bool>>,
 }
 
 /// A process with the type of its result.
@@ -250,6 +252,10 @@ async fn run_node(
         let (net, wall, state_dir) = (Arc::clone(&net), Arc::clone(&wall), state_dir.clone());
         let environment = Environment { net, wall, seed, state_dir };
         ended = run_member(config, environment, disk.clone(), &lines, &mut next).await;
+        *lines.rejoins.lock() = next.is_some();
+        while *lines.rejoins.lock() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
         seed = seed.rotate_left(17) ^ 0x5bd1_e995_5bd1_e995;
     }
     ended
