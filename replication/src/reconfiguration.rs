@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::leader_health::{Action, LeaderHistory, Successors, Symptoms};
+use crate::leader_health::{Action, LeaderHistory, Successors, Symptoms, response_age};
 use crate::raft::{LogId, ReplicaNode, Types, epoch_of};
 use crate::replica::RaftReplica;
 
@@ -34,6 +34,9 @@ const LAG_ENTRIES_MAX: u64 = 64;
 
 /// Time for which a learner that is ready waits for the others. Two voters tolerate no failure, and three do.
 const LEARNERS_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// A voter without a later answer counts as silent, however old the placement is.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 /// A Raft group as seen by its leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +57,8 @@ struct GroupView {
     unfit: BTreeSet<ReplicaId>,
     /// Other voters that should not lead only because of their links. They still count for a majority.
     poorly_linked: BTreeSet<ReplicaId>,
+    /// Other voters that have not answered since this leader got the placement. In an idle group, they still seem caught up.
+    silent: BTreeSet<ReplicaId>,
     /// Replicas on nodes that are leaving, or are no members any more.
     draining: BTreeSet<ReplicaId>,
     /// Learners that are not waited for: their disks fail, or another one has long been ready.
@@ -86,8 +91,10 @@ impl GroupView {
             || self.matched.get(&replica).is_some_and(|&at| at + LAG_ENTRIES_MAX >= self.last_index)
     }
 
+    /// A has just died, and B leaves. A change to A and C could be neither committed nor undone.
     fn is_majority_caught_up(&self, voters: &BTreeSet<ReplicaId>) -> bool {
-        voters.iter().filter(|&&replica| self.is_caught_up(replica)).count() > voters.len() / 2
+        let answers = |id| *voters == self.voters || !self.silent.contains(&id);
+        voters.iter().filter(|&&id| self.is_caught_up(id) && answers(id)).count() > voters.len() / 2
     }
 
     /// Returns true if these voters would need an unfit one for their majority, although a fit voter could stay.
@@ -271,23 +278,24 @@ pub(crate) async fn run_reconfiguration(
 ) {
     let (mut leadership, mut symptoms) = (group.leadership(), group.health.symptoms());
     let mut history = LeaderHistory::default();
-    let mut ready_since = None;
+    let (mut ready_since, mut placed) = (None, (None, Instant::now()));
     loop {
         let mut pause =
             if group.is_bootstrapping() { CHECK_INTERVAL } else { CHECK_INTERVAL_SETTLED };
         let is_stuck = symptoms.borrow_and_update().is_stuck();
         let map = maps.borrow_and_update().clone();
-        let placement = map.as_ref().and_then(|map| {
-            let current = map.generation(group.spec().group)? == group.spec().generation;
-            map.placement(group.spec().group).filter(|_| current).cloned()
-        });
+        let placement = map.as_ref().and_then(|map| own_placement(&group, map)).cloned();
+        let epoch = placement.as_ref().map(|it| it.epoch);
+        if placed.0 != epoch {
+            placed = (epoch, Instant::now());
+        }
         history.observe(&group, placement.as_ref().and_then(|placement| placement.leader));
         if is_stuck {
             history.replace_stuck_leader(&group).await;
         } else if let Some((map, placement)) = map.zip(placement)
             && leadership.borrow_and_update().ready
             && !group.is_bootstrapping()
-            && let Some((mut view, guard)) = observe_group(&group, &map)
+            && let Some((mut view, guard)) = observe_group(&group, &map, placed.1)
         {
             view.observe_learners(&mut ready_since, Instant::now());
             let step = next_step(&view, &placement);
@@ -327,6 +335,11 @@ pub(crate) async fn run_reconfiguration(
     }
 }
 
+fn own_placement<'m>(group: &RaftReplica, map: &'m ClusterMap) -> Option<&'m Placement> {
+    let spec = group.spec();
+    map.placement(spec.group).filter(|_| map.generation(spec.group) == Some(spec.generation))
+}
+
 /// Waits until this leader begins to need a successor. It may have needed one before.
 async fn wait_until_successor_needed(symptoms: &mut watch::Receiver<Symptoms>) {
     while symptoms.changed().await.is_ok() {
@@ -337,7 +350,11 @@ async fn wait_until_successor_needed(symptoms: &mut watch::Receiver<Symptoms>) {
     std::future::pending().await
 }
 
-fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Option<LogId>)> {
+fn observe_group(
+    group: &RaftReplica,
+    map: &ClusterMap,
+    placed_at: Instant,
+) -> Option<(GroupView, Option<LogId>)> {
     let metrics = group.raft().metrics();
     let metrics = metrics.borrow_watched();
     let effective = &metrics.membership_config;
@@ -358,6 +375,7 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
         last_index: metrics.last_log_index.unwrap_or(0),
         unfit: BTreeSet::new(),
         poorly_linked: BTreeSet::new(),
+        silent: BTreeSet::new(),
         draining: draining.map(|(&id, _)| id).collect(),
         late: membership
             .non_write_voter_ids()
@@ -367,6 +385,9 @@ fn observe_group(group: &RaftReplica, map: &ClusterMap) -> Option<(GroupView, Op
     };
     view.matched.retain(|id, _| view.voters.contains(id) || group.durability.may_vote(*id));
     let others = view.voters.iter().filter(|&&voter| voter != view.local_replica);
+    let age_max = placed_at.elapsed().min(SILENCE_MAX);
+    let is_silent = |&id: &ReplicaId| response_age(&metrics, id).is_none_or(|age| age > age_max);
+    view.silent = others.clone().copied().filter(is_silent).collect();
     let caught_up = others.map(|&voter| (voter, view.is_caught_up(voter))).collect();
     group.health.followers().observe(Instant::now(), &caught_up);
     view.unfit = group.unhealthy_voters(&metrics);

@@ -31,6 +31,7 @@ fn view(voters: &[u64], learners: &[u64]) -> GroupView {
         last_index: 1000,
         unfit: BTreeSet::new(),
         poorly_linked: BTreeSet::new(),
+        silent: BTreeSet::new(),
         draining: BTreeSet::new(),
         late: BTreeSet::new(),
         successor_voters_min: 0,

@@ -69,13 +69,19 @@ fn a_voter_that_cannot_change_its_file_does_not_count_for_the_controller() {
 
 #[test]
 fn a_clean_restart_beside_an_absent_node_loses_nothing() {
-    let builder = Cluster::builder(3).replace_after(600 * SECOND).leave_timeout(2 * SECOND);
-    let mut cluster = with_key(builder.build(63));
-    cluster.crash(1);
-    cluster.wait(2 * SECOND);
-    cluster.end_processes(&[2], Outage::Stop);
-    cluster.restart(2);
-    assert_serves(&mut cluster, 3);
+    for (offsets, pause_ms) in
+        [([1, 2], 0), ([1, 2], 500), ([1, 2], 2000), ([0, 1], 700), ([1, 0], 0), ([0, 1], 6000)]
+    {
+        let builder = Cluster::builder(3).replace_after(600 * SECOND).leave_timeout(4 * SECOND);
+        let mut cluster = with_key(builder.build(63));
+        let leader = cluster.controller_leader();
+        let [absent, stopped] = offsets.map(|it| (leader + it - 1) % 3 + 1);
+        cluster.crash(absent);
+        cluster.wait(Duration::from_millis(pause_ms));
+        cluster.end_processes(&[stopped], Outage::Stop);
+        cluster.restart(stopped);
+        assert_serves(&mut cluster, 6 - absent - stopped);
+    }
 }
 
 #[test]

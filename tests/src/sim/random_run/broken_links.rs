@@ -81,7 +81,7 @@ impl RandomRun {
         self.wait_random(4000);
         self.cluster.wait_until("connected majorities and ready nodes serve", |cluster| {
             restart_exited(cluster);
-            let mut keys = KEYS.to_vec();
+            let mut keys = KEYS.map(|key| format!("{{{key}}} links")).to_vec();
             keys.retain(|key| has_connected_majority(cluster, key, node, separated));
             is_served(cluster, &keys, has_reports)
         });
@@ -127,12 +127,12 @@ fn has_connected_majority(
 }
 
 /// Writes each key through each node, and checks the rules.
-fn is_served(cluster: &mut Cluster, keys: &[&str], has_reports: bool) -> bool {
+fn is_served(cluster: &mut Cluster, keys: &[String], has_reports: bool) -> bool {
     let (mut served, mut complete, mut ready) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for node in cluster.nodes() {
         let mut accepted = keys.to_vec();
         accepted.retain(|key| {
-            let action = Action::set(format!("{{{key}}} links"), "served".to_owned());
+            let action = Action::set(key.clone(), "served".to_owned());
             cluster.execute_on(node, Port::AnyKey, action).is_acked()
         });
         complete.extend((accepted.len() == keys.len()).then_some(node));
