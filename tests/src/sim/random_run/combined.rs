@@ -96,13 +96,18 @@ impl RandomRun {
     pub(super) fn make_history_durable(&mut self, mode: PersistenceMode) {
         if mode != Always {
             self.pause_clients();
-            if mode == Snapshot {
-                self.cluster.save_all()
-            } else {
-                self.cluster.wait(LOSS_MAX)
-            }
+            self.wait_until_saved();
             self.reshaper.iter().for_each(|reshaper| reshaper.set_active(true));
             self.outage_clients.set_paused(false);
+        }
+    }
+
+    /// Waits until a crash of the majority may lose none of the earlier writes.
+    pub(super) fn wait_until_saved(&mut self) {
+        match self.plan.persistence() {
+            Some(Snapshot) => self.cluster.save_all(),
+            Some(EverySecond) => self.cluster.wait(LOSS_MAX),
+            _ => {}
         }
     }
 

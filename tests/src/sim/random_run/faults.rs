@@ -281,6 +281,8 @@ impl RandomRun {
             self.join();
         }
         self.pause_clients();
+        // With folders, the restarted majority continues without the last one.
+        self.wait_until_saved();
         let key = *KEYS.choose(&mut self.rng).expect("there are some");
         let mut holders: Vec<_> =
             self.cluster.voters_of(key).into_iter().map(|(node, _)| node).collect();
