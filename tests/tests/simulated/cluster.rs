@@ -22,8 +22,8 @@ fn an_acknowledged_write_survives_a_leader_crash() {
 
 #[test]
 fn a_leader_without_a_quorum_lets_its_last_follower_vote() {
-    let mut cluster =
-        Cluster::builder(5).replicas(5).partitions(1).replace_after(600 * SECOND).build(70);
+    let builder = Cluster::builder(5).replicas(5).partitions(1).replace_after(600 * SECOND);
+    let mut cluster = builder.version_max(scatterhoard_node::ClusterVersion::new(3)).build(70);
     cluster.set("k", "v").acked();
     let old = cluster.leader_of("k");
     let others = Vec::from_iter((1..=5).filter(|&node| node != old));
@@ -31,6 +31,8 @@ fn a_leader_without_a_quorum_lets_its_last_follower_vote() {
     cluster.slow_down(others[1], Duration::from_millis(80));
     cluster.crash(others[0]);
     cluster.split(&[old], &others[2..]);
+    // With gossip, it would notice its broken links, and hand over.
+    cluster.block(scatterhoard_tests::sim::Traffic::Udp, &others, &[old]);
     // Each read makes the old leader ask for a quorum.
     cluster.wait_until("the three others have a leader", |cluster| {
         cluster.execute_on(old, Port::AnyKey, Action::get("k"));
