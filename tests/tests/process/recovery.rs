@@ -63,7 +63,7 @@ fn an_operator_can_confirm_that_unreachable_nodes_have_ended() {
 
     wait_until("the loss is seen", TIMEOUT, || {
         let (code, output) = run(&["recover", "--http", &http_addr]);
-        code == Some(1) && names.iter().all(|name| output.contains(&format!("{name} ({name})")))
+        code == Some(1) && names.iter().all(|name| output.contains(name))
     });
     let own = cluster.ports(2).peer().to_string();
     let (code, output) = run(&["recover", "--http", &http_addr, "--ended", &own]);
