@@ -9,10 +9,10 @@ use futures_util::future::BoxFuture;
 use scatterhoard_node::{Environment, Node, settings};
 
 pub use scatterhoard_node::{
-    AnyKeyOrder, AnyKeyReads, ClientListener, ClusterVersion, EventFilter, LostMajority,
-    NodeConfig, NodeOptions, PersistenceMode, Policy, PreferredEndpoint, Requirement, Roles,
-    Secret, SecretError, Sharding, StartError, TlsClientUser, UnknownEventClass, UnknownPolicy,
-    Weight,
+    AnyKeyOrder, AnyKeyReads, ClientListener, ClusterVersion, DatabaseSet, EventFilter,
+    InvalidDatabaseSet, LostMajority, NodeConfig, NodeOptions, PersistenceMode, Policy,
+    PreferredEndpoint, Requirement, Roles, Secret, SecretError, Sharding, StartError,
+    TlsClientUser, UnknownEventClass, UnknownPolicy, Weight,
 };
 
 use crate::{Cluster, Config, Connector, Error, Stream};

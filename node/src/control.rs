@@ -5,6 +5,7 @@ pub(crate) mod announcer;
 pub(crate) mod bootstrap;
 pub(crate) mod clock_step;
 pub(crate) mod clock_sync;
+pub(crate) mod cluster_settings;
 pub(crate) mod cold_start;
 pub(crate) mod conf_record;
 pub(crate) mod context;

@@ -44,7 +44,8 @@ pub use node::{Addresses, Environment, Node};
 pub use partition::defrag::{Allocator, AllocatorUsage};
 pub use scatterhoard_cluster::{Secret, SecretError};
 pub use scatterhoard_ring::{
-    ClusterVersion, LostMajority, PartitionCount, PersistenceMode, Sharding, Weight,
+    ClusterVersion, DatabaseSet, InvalidDatabaseSet, LostMajority, PartitionCount, PersistenceMode,
+    Sharding, Weight,
 };
 pub use scatterhoard_store::{EventFilter, Policy, UnknownEventClass, UnknownPolicy};
 pub use start_error::StartError;

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Child, ClusterMap, ClusterVersion, ConfirmedVoters, Epoch, Generation, GroupId, InvariantError,
-    Libraries, LostMajority, Member, MemberState, NodeId, Partition, PartitionCount, PartitionId,
-    PersistenceMode, Placement, RemovedMember, Replica, ReplicaCounts, ReplicaId, SlotRange,
-    UserRules,
+    Child, ClusterMap, ClusterVersion, ConfirmedVoters, DatabaseChange, Epoch, Generation, GroupId,
+    InvariantError, Libraries, LostMajority, Member, MemberState, NodeId, Partition,
+    PartitionCount, PartitionId, PersistenceMode, Placement, RemovedMember, Replica, ReplicaCounts,
+    ReplicaId, SlotRange, UserRules,
 };
 
 /// One entry of the controller's log.
@@ -206,6 +206,8 @@ pub enum MapChange {
         /// The behaviour.
         value: LostMajority,
     },
+    /// Changes the settings of the databases.
+    ChangeDatabases(DatabaseChange),
 }
 
 /// Reason why a change was rejected. The map is unchanged, including its epoch. Every controller replica
@@ -343,6 +345,7 @@ impl ClusterMap {
                 next.remove_member(*node)?;
             }
             MapChange::SetLostMajority { value } => next.recovery.lost_majority = *value,
+            MapChange::ChangeDatabases(change) => next.change_databases(*change)?,
             MapChange::ReplaceReplica { group, replica } => {
                 next.replace_replica(*group, *replica)?
             }

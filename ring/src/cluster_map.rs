@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::change::allocate_replica_id;
 use crate::codec::socket_addr;
 use crate::{
-    ClusterId, Database, Epoch, Generation, GroupId, InvariantError, NodeId, PartitionId,
-    Partitioning, Persistence, RecoveryRecords, ReplicaId, Slot, SlotRange, Versions,
+    ClusterId, Database, DatabaseSettings, Epoch, Generation, GroupId, InvariantError, NodeId,
+    PartitionId, Partitioning, Persistence, RecoveryRecords, ReplicaId, Slot, SlotRange, Versions,
 };
 
 /// Maximum number of partitions. Idle groups cost heartbeats, and every replication round has a fixed cost,
@@ -62,6 +62,8 @@ pub struct ClusterMap {
     pub master: Option<NodeId>,
     /// The setting and the records for recoveries.
     pub recovery: RecoveryRecords,
+    /// The settings of the databases.
+    pub databases: DatabaseSettings,
     pub(crate) next_replica: ReplicaId,
     /// First slot and id of each partition of the sharded database, in slot order.
     partition_starts: Vec<(Slot, PartitionId)>,
@@ -377,6 +379,7 @@ impl ClusterMap {
             persistence: Persistence::default(),
             master: None,
             recovery: RecoveryRecords::default(),
+            databases: DatabaseSettings::default(),
             next_replica,
             partition_starts: Vec::new(),
         };
@@ -445,6 +448,7 @@ impl ClusterMap {
             persistence,
             master,
             recovery,
+            databases,
             next_replica,
         } = parts;
         Self {
@@ -463,6 +467,7 @@ impl ClusterMap {
             persistence,
             master,
             recovery,
+            databases,
             next_replica,
             partition_starts: Vec::new(),
         }
@@ -586,6 +591,7 @@ pub(crate) struct Parts {
     pub(crate) persistence: Persistence,
     pub(crate) master: Option<NodeId>,
     pub(crate) recovery: RecoveryRecords,
+    pub(crate) databases: DatabaseSettings,
     pub(crate) next_replica: ReplicaId,
 }
 
@@ -657,6 +663,7 @@ mod tests {
             partitioning: None,
             master: None,
             recovery: RecoveryRecords::default(),
+            databases: DatabaseSettings::default(),
             pending_replicas_min: None,
             cluster,
             epoch,

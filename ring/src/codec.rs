@@ -12,9 +12,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::cluster_map::Parts;
 use crate::{
-    ClusterId, ClusterMap, ClusterSettings, ClusterVersion, Epoch, Feature, Generation, Libraries,
-    MapChange, Member, NodeId, Partition, PartitionId, Partitioning, Persistence, Placement,
-    RecoveryRecords, RemovedMember, ReplicaId, UserRules, Versions,
+    ClusterId, ClusterMap, ClusterSettings, ClusterVersion, DatabaseSettings, Epoch, Feature,
+    Generation, Libraries, MapChange, Member, NodeId, Partition, PartitionId, Partitioning,
+    Persistence, Placement, RecoveryRecords, RemovedMember, ReplicaId, UserRules, Versions,
 };
 
 impl Versioned for ClusterMap {
@@ -92,6 +92,13 @@ struct EncodedMap {
     next_replica: ReplicaId,
 }
 
+/// The fields at the end of a map, by the version that has added them.
+#[derive(Default)]
+struct LaterFields {
+    version_3: (Option<u8>, Option<NodeId>),
+    version_4: (RecoveryRecords, DatabaseSettings),
+}
+
 impl From<&ClusterMap> for EncodedMap {
     fn from(map: &ClusterMap) -> Self {
         Self {
@@ -114,8 +121,10 @@ impl EncodedMap {
         versions: Versions,
         partitioning: Option<Partitioning>,
         (users, persistence): (UserRules, Persistence),
-        ((pending_replicas_min, master), recovery): ((Option<u8>, Option<NodeId>), RecoveryRecords),
+        later: LaterFields,
     ) -> Result<ClusterMap, String> {
+        let (pending_replicas_min, master) = later.version_3;
+        let (recovery, databases) = later.version_4;
         let members = self.members.into_iter().map(|member| (member.node, member)).collect();
         let parts = Parts {
             cluster,
@@ -133,6 +142,7 @@ impl EncodedMap {
             persistence,
             master,
             recovery,
+            databases,
             next_replica: self.next_replica,
         };
         ClusterMap::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))
@@ -172,7 +182,7 @@ impl Serialize for ClusterMap {
                 tuple.serialize_element(&(self.pending_replicas_min, self.master))?;
             }
             if has_records {
-                tuple.serialize_element(&self.recovery)?;
+                tuple.serialize_element(&(&self.recovery, self.databases))?;
             }
             tuple.end()
         }
@@ -214,13 +224,14 @@ impl<'de> Visitor<'de> for MapVisitor {
             cluster = next_field(&mut fields)?;
         }
         let rest: EncodedMap = next_field(&mut fields)?;
-        let has_later_fields = versions.allows(Feature::ReplicaChanges);
-        let later = if has_later_fields { next_field(&mut fields)? } else { (None, None) };
-        let has_records = versions.allows(Feature::RecoveryRecords);
-        let records =
-            if has_records { next_field(&mut fields)? } else { RecoveryRecords::default() };
-        rest.into_map(cluster, versions, partitioning, settings, (later, records))
-            .map_err(A::Error::custom)
+        let mut later = LaterFields::default();
+        if versions.allows(Feature::ReplicaChanges) {
+            later.version_3 = next_field(&mut fields)?;
+        }
+        if versions.allows(Feature::RecoveryRecords) {
+            later.version_4 = next_field(&mut fields)?;
+        }
+        rest.into_map(cluster, versions, partitioning, settings, later).map_err(A::Error::custom)
     }
 }
 

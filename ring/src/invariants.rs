@@ -108,6 +108,12 @@ pub enum InvariantError {
     /// their slots, or are too many; or the origin of a partition is invalid.
     #[error("invalid reshape of partitions")]
     Reshape,
+    /// The cluster version has no settings of databases.
+    #[error("noeviction-databases, sharded-database and divide-plain-multi need cluster version 4")]
+    DatabaseSettings,
+    /// The sharded database is database 0 of the any-key port, or an unsharded one has this number.
+    #[error("the sharded database cannot have the number {0}")]
+    ShardedNumber(u8),
 }
 
 impl ClusterMap {
@@ -132,6 +138,7 @@ impl ClusterMap {
         self.check_partitioning()?;
         self.check_persistence()?;
         self.check_records()?;
+        self.check_databases()?;
         require(Libraries::can_hold(&self.libraries.sources), || InvariantError::Libraries)?;
         let can_hold_users = match self.versions.allows(Feature::Users) {
             true => self.users.encoded.len() <= UserRules::BYTES_MAX,

@@ -4,6 +4,7 @@
 mod change;
 mod cluster_map;
 pub mod codec;
+mod databases;
 #[cfg(test)]
 mod fixture;
 #[cfg(any(test, fuzzing))]
@@ -23,6 +24,7 @@ pub use cluster_map::{
     ClusterMap, ClusterSettings, Endpoints, Libraries, Member, MemberState, PARTITIONS_MAX,
     Partition, Placement, REPLICAS_MAX, RemovedMember, Replica, Sharding, UserRules,
 };
+pub use databases::{DatabaseChange, DatabaseSet, DatabaseSettings, InvalidDatabaseSet};
 pub use invariants::{
     HOSTNAME_BYTES_MAX, InvariantError, LABEL_BYTES_MAX, MEMBERS_MAX, is_hostname,
 };

@@ -102,6 +102,8 @@ pub enum Feature {
     ShortCursors,
     /// Requests and transactions that only their bytes limit.
     ManyArguments,
+    /// The settings of the databases in the cluster map.
+    DatabaseSettings,
 }
 
 impl Feature {
@@ -122,7 +124,7 @@ impl Feature {
             | Self::Persistence
             | Self::OneServer
             | Self::KeyMoves => ClusterVersion(2),
-            Self::RecoveryRecords => ClusterVersion(4),
+            Self::RecoveryRecords | Self::DatabaseSettings => ClusterVersion(4),
             Self::Retiring
             | Self::TimeReset
             | Self::WholeRuns
@@ -159,6 +161,7 @@ impl Feature {
             Self::DiskLoad => "the load of a follower's disk",
             Self::Excerpts => "a moved key in a snapshot",
             Self::RecoveryRecords => "lost-majority",
+            Self::DatabaseSettings => "a setting of the databases",
             Self::Retiring => "a recovery with live replicas",
             Self::WholeRuns => "a forwarded command for a whole partition",
             Self::OneMaster => "one master",

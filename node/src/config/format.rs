@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
-use scatterhoard_ring::{PARTITIONS_MAX, PartitionCount, PersistenceMode, Weight};
+use scatterhoard_ring::{DatabaseSet, PARTITIONS_MAX, PartitionCount, PersistenceMode, Weight};
 use scatterhoard_store::{EventFilter, Policy};
 
 use super::memory_size::MemorySize;
@@ -311,6 +311,21 @@ impl LiveFormat for ByteRate {
 
     fn decode(&self, bytes: u64) -> u64 {
         bytes
+    }
+}
+
+/// Numbers of databases.
+pub(super) struct Databases;
+
+impl Format for Databases {
+    type Value = DatabaseSet;
+
+    fn parse(&self, text: &str) -> Result<DatabaseSet, String> {
+        parse_text(text)
+    }
+
+    fn show(&self, set: &DatabaseSet) -> String {
+        if set.is_empty() { "none".to_owned() } else { set.to_string() }
     }
 }
 

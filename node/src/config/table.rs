@@ -22,15 +22,15 @@ use std::time::Duration;
 
 use scatterhoard_cluster::Secret;
 use scatterhoard_ring::{
-    ClusterId, ClusterVersion, LostMajority, PersistenceMode, Sharding, VIRTUAL_NODES_DEFAULT,
-    VIRTUAL_NODES_MAX, Weight,
+    ClusterId, ClusterVersion, DatabaseSet, LostMajority, PersistenceMode, Sharding,
+    VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX, Weight,
 };
 use scatterhoard_store::{EventFilter, Policy, Trim};
 
 use super::format::{
-    ByteRate, Count, EventClasses, EvictionPolicy, Factor, FileMode, Format, Fsync, LiveFormat,
-    MemoryLimit, OneOf, Partitions, RequiredByDefault, SecretText, SecretTextOr, Size, Text,
-    TextOr, Time, WholeSeconds, YesMeans, YesNo,
+    ByteRate, Count, Databases, EventClasses, EvictionPolicy, Factor, FileMode, Format, Fsync,
+    LiveFormat, MemoryLimit, OneOf, Partitions, RequiredByDefault, SecretText, SecretTextOr, Size,
+    Text, TextOr, Time, WholeSeconds, YesMeans, YesNo,
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
 use super::{
@@ -555,6 +555,15 @@ declare_settings! {
             },
             config_set: ["activedefrag"],
         },
+        /// The databases whose keys are never evicted. The node adds them to those that its cluster protects.
+        noeviction_databases: DatabaseSet = DatabaseSet::EMPTY => {
+            format: Databases,
+            flag: Flag {
+                name: "noeviction-databases", value: "LIST", section: Section::Memory,
+                help: "Databases whose keys are never evicted, by their numbers on --any-key, such as 0,2: for \
+                       job queues beside a cache. It applies to the whole cluster, and only CONFIG SET removes one",
+            },
+        },
         /// For a new cluster: the behaviour of a partition that can continue only without its last writes.
         lost_majority: LostMajority = LostMajority::Wait => {
             format: OneOf(&[LostMajority::Wait, LostMajority::Continue], LostMajority::name),
@@ -563,6 +572,15 @@ declare_settings! {
                 help: "If a partition has lost its majority, and an absent node may have its last writes: wait \
                        (for that node or an operator) or continue (without them, after --replace-after; for \
                        data that can be loaded again). CONFIG SET changes it later",
+            },
+        },
+        /// For a new cluster: true if the any-key port divides plain transactions with keys in several slots.
+        divide_plain_multi: bool = false => {
+            format: YesNo,
+            flag: Flag {
+                name: "divide-plain-multi", value: "yes|no", section: Section::Bootstrap,
+                help: "yes or no: on --any-key, accept a MULTI with keys in several slots if it only sets, deletes \
+                       or reads strings. Like MSET, it is then not atomic. CONFIG SET changes it later",
             },
         },
         /// The cluster that has removed this node for its silence, with the addresses of its members. The node creates no other.

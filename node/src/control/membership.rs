@@ -18,8 +18,8 @@ use scatterhoard_cluster::{
 };
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_ring::{
-    ClusterId, ClusterMap, ClusterSettings, Epoch, Feature, Generation, InvariantError, Member,
-    MemberState, NodeId, PartitionCount, PersistenceMode,
+    ClusterId, ClusterMap, ClusterSettings, DatabaseSettings, Epoch, Feature, Generation,
+    InvariantError, Member, MemberState, NodeId, PartitionCount, PersistenceMode,
 };
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -383,6 +383,11 @@ async fn create_cluster(
         any_key_database_0: config.any_key_database_0,
         ..ClusterSettings::default()
     };
+    let databases = DatabaseSettings {
+        noeviction: config.noeviction_databases,
+        sharded_number: None,
+        divides_plain_multi: config.divide_plain_multi,
+    };
     let mode =
         core.shared.storage.as_ref().map(|_| config.fsync.unwrap_or(PersistenceMode::EverySecond));
     let cluster = core.shared.rng.cluster_id();
@@ -391,6 +396,7 @@ async fn create_cluster(
     let map = first_map(config, cluster, settings, own_member(core), epoch)
         .and_then(|map| map.with_users(core.shared.users.seed.clone()))
         .and_then(|map| map.with_lost_majority(config.lost_majority))
+        .and_then(|map| map.with_databases(databases))
         .and_then(|map| map.with_persistence(mode.unwrap_or_default()))
         .map_err(|error| StartError::Refused(error.to_string()))?;
     let map = Arc::new(takeover::mark(core, map)?);
@@ -564,7 +570,7 @@ pub(super) fn own_member(core: &ControlContext) -> Member {
 
 #[cfg(test)]
 mod tests {
-    use scatterhoard_ring::{Endpoints, VIRTUAL_NODES_DEFAULT};
+    use scatterhoard_ring::{DatabaseSettings, Endpoints, VIRTUAL_NODES_DEFAULT};
 
     use super::*;
 

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use scatterhoard_ring::{
-    ClusterId, ClusterMap, ClusterVersion, Epoch, GroupId, LABEL_BYTES_MAX, LeaderReport,
-    LostMajority, Member, NodeId, PartitionCount, PartitionId, PersistenceMode, ReplicaCounts,
-    ReplicaId, ReplicaInfo,
+    ClusterId, ClusterMap, ClusterVersion, DatabaseChange, Epoch, GroupId, LABEL_BYTES_MAX,
+    LeaderReport, LostMajority, Member, NodeId, PartitionCount, PartitionId, PersistenceMode,
+    ReplicaCounts, ReplicaId, ReplicaInfo,
 };
 use scatterhoard_wire::{Versioned, socket_addr};
 use serde::de::Error as _;
@@ -267,6 +267,8 @@ pub(crate) enum MetadataAction {
     },
     /// Sent only if the cluster version has this setting.
     SetLostMajority(LostMajority),
+    /// Sent only if the cluster version has these settings.
+    ChangeDatabases(DatabaseChange),
 }
 
 /// Answer to a [`MetadataRequest`].

@@ -226,6 +226,15 @@ fn check_recoveries(transcript: &mut Transcript, variants: &mut Variants) {
     let requests = ["Wait", "Continue"]
         .map(|it| json!({"known_epoch": epoch, "action": {"SetLostMajority": it}}));
     transcript.check_serde::<MetadataRequest>("lost majority", variants, json!(requests));
+    let shard = json!({"Shard": {"number": 1, "divides_plain_multi": true}});
+    let requests = [
+        json!({"SetNoEviction": 5}),
+        json!({"AddNoEviction": 256}),
+        json!({"DividePlainMulti": true}),
+        shard,
+    ]
+    .map(|it| json!({"known_epoch": epoch, "action": {"ChangeDatabases": it}}));
+    transcript.check_serde::<MetadataRequest>("settings of databases", variants, json!(requests));
     let logs = json!([["Controller", 2, {"term": 5, "leader": 8, "index": 9}]]);
     let last = json!({"cluster": 7, "node": 4, "logs": logs, "epoch": epoch, "promised": 3});
     transcript.check_serde::<PositionsResponse>("positions", variants, json!([last, null]));

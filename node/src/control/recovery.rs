@@ -11,7 +11,6 @@ pub(crate) mod collect;
 pub(crate) mod controller;
 pub(crate) mod ended;
 mod explain;
-pub(crate) mod lost_majority;
 pub(crate) mod positions;
 mod relocation;
 pub(crate) mod retire;
@@ -134,7 +133,7 @@ impl Recovery {
 
 /// Finds and recovers lost groups, until shutdown.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
-    lost_majority::check_flag(&core);
+    super::cluster_settings::check_flags(&core);
     core.shared.spawn(voters::serve(Arc::clone(&core)));
     let mut leaderless = LeaderlessGroups::default();
     let mut last_collection: Option<Instant> = None;

@@ -13,7 +13,7 @@ use scatterhoard_ring::{Database, PersistenceMode};
 use super::{ConnectionState, persistence};
 use crate::clock::WallClock as _;
 use crate::config::{self, Setter};
-use crate::control::recovery::lost_majority;
+use crate::control::cluster_settings::ClusterSetting;
 use crate::origin::Origin;
 use crate::runtime_config::save_rules::SaveRules;
 use crate::runtime_config::{
@@ -24,6 +24,14 @@ use crate::server::context::ServerContext;
 /// Stores a value that has been checked.
 type Change = Box<dyn FnOnce(&mut ConnectionState) + Send>;
 
+/// The checked arguments of `CONFIG SET`.
+#[derive(Default)]
+struct Changes {
+    /// Stored first, because that can fail.
+    cluster: Vec<ClusterSetting>,
+    local: Vec<Change>,
+}
+
 /// A setting that `CONFIG SET` passes to the part of the server that holds it.
 struct Delegated {
     name: &'static str,
@@ -31,7 +39,7 @@ struct Delegated {
     parse: fn(&ServerContext, &[u8]) -> Result<Change, SettingError>,
 }
 
-static DELEGATED: [Delegated; 9] = [
+static DELEGATED: [Delegated; 8] = [
     Delegated {
         name: "client-output-buffer-limit",
         get: |core| core.partitions.pubsub.output_limit().to_string(),
@@ -50,15 +58,6 @@ static DELEGATED: [Delegated; 9] = [
         parse: |core, text| {
             let name = core.shared.log_level.parse(text)?;
             Ok(Box::new(move |state| state.core.shared.log_level.set(name)))
-        },
-    },
-    Delegated {
-        name: lost_majority::NAME,
-        get: |core| lost_majority::current(&core.control).name().to_owned(),
-        // The controller stores it, before the local changes.
-        parse: |_, text| {
-            lost_majority::parse(text).ok_or(SettingError::LostMajority)?;
-            Ok(Box::new(|_| {}))
         },
     },
     Delegated {
@@ -146,10 +145,10 @@ impl ConnectionState {
             }
             ConfigCommand::Set { settings } => match self.parse_settings(&settings) {
                 Ok(parsed) => {
-                    if let Err(error) =
-                        Box::pin(lost_majority::set(&self.core.control, &settings)).await
-                    {
-                        return self.put_error_text(reply, &format!("CONFIG SET failed (possibly related to argument 'lost-majority') - {error}"));
+                    for setting in parsed.cluster {
+                        if let Err(error) = Box::pin(setting.store(&self.core.control)).await {
+                            return self.put_error_text(reply, &failure(setting.name(), error));
+                        }
                     }
                     if let Some((_, password)) =
                         settings.iter().find(|it| it.0.eq_ignore_ascii_case(b"requirepass"))
@@ -158,7 +157,7 @@ impl ConnectionState {
                     {
                         return self.put_acl_error(reply, &error);
                     }
-                    parsed.into_iter().for_each(|change| change(self));
+                    parsed.local.into_iter().for_each(|change| change(self));
                     self.record_change(&settings);
                     self.core.partitions.apply_settings();
                     // Other nodes need the memory limit of this node.
@@ -185,9 +184,9 @@ impl ConnectionState {
 
     /// Parses all settings, or returns the error of one of them. A setting that cannot be changed is accepted
     /// if it has the given value already.
-    fn parse_settings(&self, pairs: &[(&[u8], &[u8])]) -> Result<Vec<Change>, String> {
+    fn parse_settings(&self, pairs: &[(&[u8], &[u8])]) -> Result<Changes, String> {
         let known = settings(&self.core, self.origin);
-        let mut parsed = Vec::with_capacity(pairs.len());
+        let mut parsed = Changes::default();
         for &(name, value) in pairs {
             let original = String::from_utf8_lossy(name);
             let name = original.to_ascii_lowercase();
@@ -197,14 +196,15 @@ impl ConnectionState {
                     "Unknown option or number of arguments for CONFIG SET - '{shown}'"
                 ));
             };
-            let failed = |reason: &str| {
-                format!("CONFIG SET failed (possibly related to argument '{name}') - {reason}")
-            };
+            if let Some(setting) = ClusterSetting::parse(&name, value) {
+                parsed.cluster.push(setting.map_err(|error| failure(&name, error))?);
+                continue;
+            }
             match parse_change(&self.core, &name, value) {
-                Some(Ok(change)) => parsed.push(change),
-                Some(Err(error)) => return Err(failed(&error.to_string())),
+                Some(Ok(change)) => parsed.local.push(change),
+                Some(Err(error)) => return Err(failure(&name, error)),
                 None if current.as_bytes().eq_ignore_ascii_case(value) => {}
-                None => return Err(failed(immutable_reason(&name))),
+                None => return Err(failure(&name, immutable_reason(&name))),
             }
         }
         Ok(parsed)
@@ -228,6 +228,10 @@ impl ConnectionState {
             );
         }
     }
+}
+
+fn failure(name: &str, reason: impl std::fmt::Display) -> String {
+    format!("CONFIG SET failed (possibly related to argument '{name}') - {reason}")
 }
 
 /// Parses a new value for the setting with this lower-case name. `None`: it cannot be changed.
@@ -271,6 +275,7 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)>
     all.extend(redis_file_names(core));
     all.extend(config::parameters().map(|(name, it)| (name, (it.get)(config, live))));
     all.extend(DELEGATED.iter().map(|it| (it.name, (it.get)(core))));
+    all.extend(ClusterSetting::current(&core.control).map(|it| (it.name(), it.value())));
     all.sort_by_key(|&(name, _)| sort_key(name));
     all.extend(encoding_limits::all().map(|(name, value)| (name, value.to_owned())));
     all

@@ -7,8 +7,8 @@ use scatterhoard_ring::MapChange::*;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Off, Snapshot};
 use scatterhoard_ring::{
     Child, ClusterId, ClusterMap, ClusterSettings, ClusterVersion, ColdStart, ConfirmedVoters,
-    Endpoints, Epoch, Generation, GroupId, LostMajority, MapChange, Member, MemberState, NodeId,
-    PartitionCount, PartitionId, ReplicaCounts, Sharding, SlotRange,
+    DatabaseChange, Endpoints, Epoch, Generation, GroupId, LostMajority, MapChange, Member,
+    MemberState, NodeId, PartitionCount, PartitionId, ReplicaCounts, Sharding, SlotRange,
 };
 
 const WITH_FOLDER: &str = "0.1.1+v1-2.disk";
@@ -221,6 +221,15 @@ fn changes_have_the_bytes_and_effects_of_0_1_3() {
     controller.apply("allow writes", AllowWrites { partition, generation });
     controller.apply("continue", SetLostMajority { value: LostMajority::Continue });
     controller.apply("wait", SetLostMajority { value: LostMajority::Wait });
+    controller.map.settings.any_key_database_0 = Sharding::Unsharded;
+    for (name, change) in [
+        ("protect databases 0 and 2", DatabaseChange::SetNoEviction("0,2".parse().unwrap())),
+        ("protect database 3, too", DatabaseChange::AddNoEviction("3".parse().unwrap())),
+        ("shard database 1", DatabaseChange::Shard { number: 1, divides_plain_multi: true }),
+        ("divide no transactions", DatabaseChange::DividePlainMulti(false)),
+    ] {
+        controller.apply(name, MapChange::ChangeDatabases(change));
+    }
 }
 
 #[test]
