@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_command::CommandSpec;
+use scatterhoard_ring::Database;
 use scatterhoard_store::Reply;
 use tokio::time::Instant;
 
@@ -45,7 +46,8 @@ pub(crate) struct Stats {
     cached_scripts: Mutex<(usize, usize)>,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
-    evicted: AtomicU64,
+    /// By [`Database::number`].
+    evicted: [AtomicU64; Database::COUNT as usize + 1],
     expired: AtomicU64,
     leases_lost: AtomicU64,
     reads_confirmed: AtomicU64,
@@ -118,7 +120,7 @@ impl Default for Stats {
             cached_scripts: Mutex::default(),
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
-            evicted: AtomicU64::new(0),
+            evicted: Default::default(),
             expired: AtomicU64::new(0),
             leases_lost: AtomicU64::new(0),
             reads_confirmed: AtomicU64::new(0),
@@ -264,8 +266,8 @@ impl Stats {
     }
 
     /// Counts keys that were evicted.
-    pub(crate) fn evicted(&self, keys: u64) {
-        self.evicted.fetch_add(keys, Ordering::Relaxed);
+    pub(crate) fn evicted(&self, database: Database, keys: u64) {
+        self.evicted[usize::from(database.number())].fetch_add(keys, Ordering::Relaxed);
     }
 
     /// Counts expired keys that were removed.
@@ -372,7 +374,7 @@ impl Stats {
     }
 
     pub(crate) fn evicted_count(&self) -> u64 {
-        self.evicted.load(Ordering::Relaxed)
+        self.evicted.iter().map(|count| count.load(Ordering::Relaxed)).sum()
     }
 
     pub(crate) fn expired_count(&self) -> u64 {
@@ -435,13 +437,14 @@ impl Stats {
         let all = [
             &self.bytes_in,
             &self.bytes_out,
-            &self.evicted,
             &self.expired,
             &self.leases_lost,
             &self.reads_confirmed,
             &self.snapshots,
         ];
-        for counter in all.into_iter().chain(&self.errors).chain(&self.caught_errors) {
+        for counter in
+            all.into_iter().chain(&self.evicted).chain(&self.errors).chain(&self.caught_errors)
+        {
             counter.store(0, Ordering::Relaxed);
         }
     }

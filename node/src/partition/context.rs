@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::partition::defrag::DefragStatus;
+use crate::partition::eviction::Evictor;
 use crate::partition::hit_ratio::HitRatios;
 use crate::partition::listener::{NewListener, SlotsListener};
 use crate::partition::memory::NodeMemory;
@@ -31,6 +32,8 @@ pub(crate) struct PartitionContext {
     pub(crate) pubsub: Arc<PubSub>,
     /// Memory use of the local replicas.
     pub(crate) memory: Arc<NodeMemory>,
+    /// Locked before any store.
+    pub(super) evictor: Mutex<Evictor>,
     pub(crate) hit_ratios: HitRatios,
     /// Cancelled when the Raft groups of this node are closed permanently: no replica is opened or created
     /// any more.
@@ -57,6 +60,7 @@ impl PartitionContext {
             views: watch::Sender::new(Arc::new(View::default())),
             sweeper: Arc::default(),
             defrag: Mutex::default(),
+            evictor: Mutex::default(),
             hit_ratios: HitRatios::default(),
             groups_closed: CancellationToken::new(),
             new_listener,

@@ -3,17 +3,19 @@
 //! Only a leader knows how recently keys were used, and only a leader evicts. So the node works in rounds while it
 //! exceeds its limit. It sends a [`Demand`] to the leader of each replica, and gets a sample of the scores of the keys.
 //! The samples give the minimum score for the next demand ([`threshold`]). A partition without such keys evicts nothing.
+//! Each leader turns its demands into slices ([`decision`]). Fast writes use up a demand before a timer could renew it, so
+//! writers also run the rounds that are due.
 //!
 //! Two rules keep the memory bounded. A partition that has cold keys but evicts none is left out of the next
 //! thresholds, so that the others free the memory. And while writes are faster than the evictions in other
 //! partitions, the growing partitions delay them.
 
+pub(super) mod decision;
 pub(crate) mod demand;
 mod threshold;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -23,9 +25,8 @@ use scatterhoard_ring::{Feature, NodeId, ReplicaId};
 use scatterhoard_store::Policy;
 use tokio::time::Instant;
 
-use self::demand::{
-    AGING_SCORE_TIMEOUT, Demand, EvictRequest, EvictResponse, ROUND_INTERVAL, Shortage,
-};
+use self::decision::{AGING_SCORE_TIMEOUT, ROUND_INTERVAL};
+use self::demand::{Demand, EvictRequest, EvictResponse, Shortage};
 use self::threshold::Sample;
 use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
@@ -34,6 +35,9 @@ use crate::peer::request::Request as _;
 
 /// Interval between rounds while nothing can be evicted.
 const IDLE_ROUND_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A round is also due after the eviction of this part of the keys: half of those that its demand allows.
+const ROUND_EVICTED_PARTS: u64 = 8;
 
 /// Timeout of a request to a leader, and the maximum age of its sample.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -60,14 +64,13 @@ const REPLICA_GROWTH_BYTES_MAX: u64 = 64 << 10;
 
 /// Runs until shutdown.
 pub(crate) async fn serve(core: Arc<PartitionContext>) {
-    let mut evictor = Evictor::new(&core);
     let evict = async {
         loop {
             core.memory.over_limit.notified().await;
-            if core.shared.allows(Feature::NodeEviction) {
-                evictor.end_shortage().await;
-                evictor.renew_demand();
+            while let Some(next_round) = run_due_round(&core) {
+                tokio::time::sleep_until(next_round).await;
             }
+            core.evictor.lock().shortage_started = None;
         }
     };
     tokio::select! {
@@ -77,17 +80,40 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
     }
 }
 
-struct Evictor<'c> {
-    core: &'c PartitionContext,
+/// Runs a round if one is due, and returns the latest time of the next. `None`: this node lacks no memory. The caller must
+/// have locked no store.
+#[inline]
+pub(super) fn run_due_round(core: &PartitionContext) -> Option<Instant> {
+    let excess_bytes = core.memory.excess_bytes();
+    (excess_bytes > 0 && core.shared.allows(Feature::NodeEviction))
+        .then(|| core.evictor.lock().run_if_due(core, excess_bytes))
+}
+
+/// The state of the rounds.
+#[derive(Default)]
+pub(super) struct Evictor {
     /// The policy of all samples.
     policy: Policy,
     replicas: BTreeMap<ReplicaId, ReplicaState>,
     /// The lowest excess of the current shortage.
     excess_bytes_min: u64,
-    last_round: Instant,
+    shortage_started: Option<Instant>,
+    last_round: Option<LastRound>,
     /// The nodes with a request in progress: at most one each.
     asked: BTreeSet<NodeId>,
     responses: FuturesUnordered<BoxFuture<'static, Response>>,
+}
+
+#[derive(Clone, Copy)]
+struct LastRound {
+    at: Instant,
+    /// Maximum time until the next one.
+    interval: Duration,
+    excess_bytes: u64,
+    /// Keys that this node had evicted.
+    evicted_count: u64,
+    /// Keys in the partitions that were sampled.
+    keys_count: u64,
 }
 
 struct Response {
@@ -108,53 +134,47 @@ struct ReplicaState {
     base_index: u64,
 }
 
-impl<'c> Evictor<'c> {
-    fn new(core: &'c PartitionContext) -> Self {
-        let (replicas, asked, responses) = Default::default();
-        let (policy, last_round) = (Policy::NoEviction, Instant::now());
-        Self { core, policy, replicas, excess_bytes_min: 0, last_round, asked, responses }
+impl Evictor {
+    fn run_if_due(&mut self, core: &PartitionContext, excess_bytes: u64) -> Instant {
+        let is_current = |last: &LastRound| {
+            let evicted_count = core.shared.stats.evicted_count().abs_diff(last.evicted_count);
+            last.at.elapsed() < last.interval
+                && evicted_count <= last.keys_count / ROUND_EVICTED_PARTS
+                && excess_bytes < last.excess_bytes + growth_bytes_max(core) / 2
+        };
+        let round = self
+            .last_round
+            .filter(is_current)
+            .unwrap_or_else(|| self.run_round(core, excess_bytes));
+        self.last_round = Some(round);
+        round.at + round.interval
     }
 
-    /// Runs rounds until this node is below its limit.
-    async fn end_shortage(&mut self) {
-        let started = Instant::now();
-        self.excess_bytes_min = u64::MAX;
-        while let excess_bytes @ 1.. = self.core.memory.excess_bytes() {
-            let interval = self.run_round(excess_bytes, started);
-            tokio::time::sleep(interval).await;
+    /// Sends a demand to all leaders.
+    fn run_round(&mut self, core: &PartitionContext, excess_bytes: u64) -> LastRound {
+        let (routes, now) = (core.routing.load(), Instant::now());
+        if self.shortage_started.is_none() {
+            self.excess_bytes_min = u64::MAX;
         }
-    }
-
-    /// Runs one round if writes have ended a shortage before this task saw it. Otherwise the demand would expire under
-    /// load: the next writes could not evict, and would take the slower path through the queue.
-    fn renew_demand(&mut self) {
-        let had_shortage = self.core.memory.had_shortage.swap(false, Ordering::Relaxed);
-        if had_shortage && self.last_round.elapsed() >= AGING_SCORE_TIMEOUT / 2 {
-            self.run_round(1, Instant::now());
-        }
-    }
-
-    /// Sends a demand to all leaders. Returns the time until the next round.
-    fn run_round(&mut self, excess_bytes: u64, started: Instant) -> Duration {
-        let (routes, now) = (self.core.routing.load(), Instant::now());
-        self.last_round = now;
+        let started = *self.shortage_started.get_or_insert(now);
         let partitions: Vec<_> = routes.all_local().collect();
-        self.update_replicas(&partitions, excess_bytes);
+        self.update_replicas(core, &partitions, excess_bytes);
         let samples: Vec<_> =
-            partitions.iter().map(|it| self.leader_sample(it, started, now)).collect();
+            partitions.iter().map(|it| self.leader_sample(core, it, started, now)).collect();
+        let keys_count =
+            samples.iter().flatten().map(|it| it.keys_count).fold(0, u64::saturating_add);
         let awaits_samples =
             !self.is_random() && samples.contains(&None) && now - started < SAMPLE_WAIT_MAX;
         let (demand, may_evict) = if awaits_samples {
             (Demand::Cold { score_min: u64::MAX }, true)
         } else {
             let or_local = |(sample, partition): (Option<Sample>, &&Arc<Partition>)| {
-                sample.unwrap_or_else(|| demand::sample(self.core, partition, self.policy))
+                sample.unwrap_or_else(|| demand::sample(core, partition, self.policy))
             };
             let samples: Vec<_> = samples.into_iter().zip(&partitions).map(or_local).collect();
-            self.next_demand(&partitions, &samples, excess_bytes)
+            self.next_demand(core, &partitions, &samples, excess_bytes)
         };
-        let is_growing =
-            may_evict && excess_bytes - self.excess_bytes_min > self.growth_bytes_max();
+        let is_growing = may_evict && excess_bytes - self.excess_bytes_min > growth_bytes_max(core);
         let mut shortages = BTreeMap::<_, Vec<_>>::new();
         for partition in partitions {
             if let Some((node, _)) = routes.leadership_of(partition.id) {
@@ -165,14 +185,25 @@ impl<'c> Evictor<'c> {
             }
         }
         for (node, shortages) in shortages {
-            self.send(node, &EvictRequest { policy: self.policy.to_string(), demand, shortages });
+            self.send(
+                core,
+                node,
+                &EvictRequest { policy: self.policy.to_string(), demand, shortages },
+            );
         }
-        if may_evict { ROUND_INTERVAL } else { IDLE_ROUND_INTERVAL }
+        let interval = if may_evict { ROUND_INTERVAL } else { IDLE_ROUND_INTERVAL };
+        let evicted_count = core.shared.stats.evicted_count();
+        LastRound { at: now, interval, excess_bytes, evicted_count, keys_count }
     }
 
     /// Records the state of the local replicas, and the responses that have arrived.
-    fn update_replicas(&mut self, partitions: &[&Arc<Partition>], excess_bytes: u64) {
-        let policy = self.core.shared.settings.policy();
+    fn update_replicas(
+        &mut self,
+        core: &PartitionContext,
+        partitions: &[&Arc<Partition>],
+        excess_bytes: u64,
+    ) {
+        let policy = core.shared.settings.policy();
         if std::mem::replace(&mut self.policy, policy) != policy {
             (self.replicas, self.asked, self.responses) = Default::default();
         }
@@ -198,10 +229,6 @@ impl<'c> Evictor<'c> {
         }
     }
 
-    fn growth_bytes_max(&self) -> u64 {
-        GROWTH_BYTES_MIN.max(self.core.shared.settings.maxmemory() / GROWTH_PARTS)
-    }
-
     const fn is_random(&self) -> bool {
         matches!(self.policy, Policy::AllKeysRandom | Policy::VolatileRandom)
     }
@@ -209,12 +236,13 @@ impl<'c> Evictor<'c> {
     /// A sample of the leader, for the shortage that has `started` then.
     fn leader_sample(
         &self,
+        core: &PartitionContext,
         partition: &Partition,
         started: Instant,
         now: Instant,
     ) -> Option<Sample> {
         if partition.leads() {
-            return Some(demand::sample(self.core, partition, self.policy));
+            return Some(demand::sample(core, partition, self.policy));
         }
         let (at, sample) = self.replicas.get(&partition.replica())?.leader_sample.as_ref()?;
         // Its keys would seem warmer than those in the samples of this shortage.
@@ -225,11 +253,12 @@ impl<'c> Evictor<'c> {
     /// Returns the demand, and true if a partition that is not stalled has keys to evict.
     fn next_demand(
         &mut self,
+        core: &PartitionContext,
         partitions: &[&Arc<Partition>],
         samples: &[Sample],
         excess_bytes: u64,
     ) -> (Demand, bool) {
-        let is_small = excess_bytes <= self.growth_bytes_max();
+        let is_small = excess_bytes <= growth_bytes_max(core);
         let stall_time_max = if is_small { SMALL_EXCESS_STALL_TIME_MAX } else { STALL_TIME_MAX };
         // A leader ignores the shortage of a replica that is still being added. A small excess can wait for that.
         let works = |(partition, sample): &(&&Arc<Partition>, &Sample)| {
@@ -249,11 +278,12 @@ impl<'c> Evictor<'c> {
             true => (Demand::Random { part: threshold::random_part(&working, excess_bytes) }, 0),
             false => (Demand::Cold { score_min }, score_min),
         };
+        let elapsed =
+            self.last_round.map_or(Duration::ZERO, |it| it.at.elapsed().min(ROUND_INTERVAL));
         for (replica, sample) in partitions.iter().map(|it| it.replica()).zip(samples) {
             let state = self.replicas.entry(replica).or_default();
             let has_cold_keys = sample.scores.last().is_some_and(|&score| score >= score_min);
-            state.stalled =
-                if has_cold_keys { state.stalled + ROUND_INTERVAL } else { Duration::ZERO };
+            state.stalled = if has_cold_keys { state.stalled + elapsed } else { Duration::ZERO };
         }
         (demand, may_evict)
     }
@@ -266,17 +296,21 @@ impl<'c> Evictor<'c> {
             && (leads || store.applied_index() > state.base_index)
     }
 
-    fn send(&mut self, node: NodeId, request: &EvictRequest) {
-        if node == self.core.shared.node {
-            demand::handle_request(self.core, node, request);
-        } else if let Some(target) = target_of(&self.core.shared, node)
+    fn send(&mut self, core: &PartitionContext, node: NodeId, request: &EvictRequest) {
+        if node == core.shared.node {
+            demand::handle_request(core, node, request);
+        } else if let Some(target) = target_of(&core.shared, node)
             && self.asked.insert(node)
         {
             let sent_at = Instant::now();
-            let call = request.call(&self.core.shared.peers, target, sent_at + SAMPLE_TIMEOUT);
+            let call = request.call(&core.shared.peers, target, sent_at + SAMPLE_TIMEOUT);
             self.responses.push(Box::pin(async move {
                 Response { node, sent_at, samples: call.await.ok() }
             }));
         }
     }
+}
+
+fn growth_bytes_max(core: &PartitionContext) -> u64 {
+    GROWTH_BYTES_MIN.max(core.shared.settings.maxmemory() / GROWTH_PARTS)
 }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use scatterhoard_cluster::{MemoryAdvert, View};
 use scatterhoard_replication::MemoryPressure;
@@ -37,8 +37,6 @@ pub(crate) struct NodeMemory {
     reclaiming_count: AtomicU64,
     /// Wakes the task for eviction.
     pub(super) over_limit: Notify,
-    /// Set by evictions within a write, which can end a shortage before that task sees it.
-    pub(super) had_shortage: AtomicBool,
 }
 
 /// Free memory of the members that do not evict keys to make room for a replica.
@@ -98,7 +96,6 @@ impl NodeMemory {
             volatile_count: AtomicU64::new(0),
             reclaiming_count: AtomicU64::new(0),
             over_limit: Notify::new(),
-            had_shortage: AtomicBool::new(false),
         }
     }
 
@@ -219,11 +216,6 @@ impl ReplicaMemory {
     /// Memory limit of a bucket of pending writes.
     pub(crate) fn pending_bucket_bytes_max(&self) -> u32 {
         if self.is_pending_full() { 0 } else { PENDING_BUCKET_BYTES_MAX }
-    }
-
-    /// Returns true if no other replica on this node has keys.
-    pub(crate) fn has_all_keys(&self) -> bool {
-        self.used_bytes.load(Ordering::Relaxed) == self.memory.used_bytes()
     }
 
     /// This replica's share of the memory excess of the node.

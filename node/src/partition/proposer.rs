@@ -18,8 +18,8 @@ use scatterhoard_replication::failpoints::{self, Failpoint, GroupIncarnation, Tr
 use scatterhoard_replication::{ApplyResult, ProposeError, yield_to_ready_tasks};
 use scatterhoard_ring::Feature;
 use scatterhoard_store::{
-    EntryVersion, EvictionSlice, Policy, Receipt, Reply, Step, UnixMillis, Write, encode_header_of,
-    encode_receipt, encode_step,
+    EntryVersion, Receipt, Reply, Step, UnixMillis, Write, encode_header_of, encode_receipt,
+    encode_step,
 };
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
@@ -29,6 +29,7 @@ use self::held_back::HeldBack;
 use self::in_flight::{InFlight, release_clock_late};
 use crate::partition::admission::AdmittedSteps;
 use crate::partition::context::PartitionContext;
+use crate::partition::eviction::{self, decision::Writes};
 use crate::partition::job::{BackgroundGuard, Job};
 use crate::partition::listener::{ProposedEntry, TrackingId};
 use crate::partition::{Partition, Payload, Source, WriteBatch, WriteError};
@@ -47,19 +48,8 @@ pub(super) const ENTRY_BYTES_MAX: usize = 256 * 1024;
 /// No further entry is added to those in progress at this size, so that followers can report congested disks in time.
 const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 
-/// Bytes evicted in addition to the excess, so that not every write has to evict.
-pub(super) const EVICT_BYTES_MIN: u64 = 64 * 1024;
-
-/// Maximum number of keys that one entry evicts, so that it takes at most a few milliseconds. After
-/// `maxmemory` is lowered, memory shrinks entry by entry, and clients and heartbeats are served in between.
-pub(super) const EVICT_KEYS_COUNT_MAX: usize = 512;
-
 /// Pause between two entries that only evict, because other tasks share the thread.
 const EVICT_PAUSE: Duration = Duration::from_millis(2);
-
-/// An entry evicts at least 1.5 times the bytes that it writes, however small the keys are, up to this limit.
-/// So memory shrinks at any write rate.
-const EVICT_BYTES_MAX: u64 = 384 * 1024;
 
 /// Maximum time that writes wait for evictions in other partitions: far less than their timeout.
 const EVICT_WAIT_MAX: Duration = Duration::from_millis(250);
@@ -145,6 +135,7 @@ pub(crate) async fn serve(
             Box::pin(seal::log_seal(&partition, batches.remove(at))).await;
             continue;
         }
+        eviction::run_due_round(&core);
         if partition.demands.must_wait(&partition.memory)
             && waiting_since.get_or_insert_with(Instant::now).elapsed() < EVICT_WAIT_MAX
         {
@@ -358,41 +349,14 @@ fn append_evictions(
     bytes: &mut Vec<u8>,
     (now, added_bytes): (UnixMillis, u64),
 ) -> usize {
-    let excess_bytes = partition.excess_bytes();
-    let policy = core.shared.settings.policy();
-    let ordered_count = partition.demands.ordered_count(&partition.store);
-    if excess_bytes == 0 && ordered_count == 0 || policy == Policy::NoEviction {
-        return 0;
-    }
-    let score_min = match core.shared.allows(Feature::NodeEviction) {
-        true => partition.demands.score_min(policy),
-        false => Some(0),
-    };
-    let slice = match (score_min, excess_bytes, ordered_count) {
-        (Some(_), 1.., _) => EvictionSlice {
-            bytes: excess_bytes + EVICT_BYTES_MIN,
-            bytes_min: (added_bytes + added_bytes / 2).min(EVICT_BYTES_MAX),
-            keys_count_max: EVICT_KEYS_COUNT_MAX,
-        },
-        (_, _, 0) => return 0,
-        _ => {
-            let keys_count_max = ordered_count.min(EVICT_KEYS_COUNT_MAX);
-            EvictionSlice { bytes: u64::MAX, bytes_min: 0, keys_count_max }
-        }
-    };
-    let (store, random) = (partition.store.lock(), &mut || core.shared.rng.next_u64());
-    let victims = store.select_cold_victims((policy, score_min.unwrap_or(0)), slice, random, now);
-    drop(store);
-    for victim in &victims {
-        failpoints::emit(|| TraceEvent::Evicted { key: &victim.key });
-    }
+    let writes = Writes::Entry { bytes: added_bytes };
+    let victims = partition.select_victims(core, &partition.store.lock(), writes, now);
     let mut steps_count = 0;
     for victims in victims.chunk_by(|one, next| one.slot == next.slot) {
         let keys = victims.iter().map(|victim| &*victim.key).collect();
         encode_step(bytes, &Step { slot: victims[0].slot, write: Write::Evict { keys } });
         steps_count += 1;
     }
-    core.shared.stats.evicted(victims.len() as u64);
     steps_count
 }
 

@@ -8,12 +8,12 @@ use std::sync::atomic::Ordering;
 
 use scatterhoard_replication::failpoints::{self, TraceEvent};
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{EvictionSlice, LogEntry, OpError, Reply, Store, Victim, Write};
+use scatterhoard_store::{LogEntry, OpError, Reply, Store, Victim, Write};
 use tokio::time::Instant;
 
 use super::admission::Admitted;
 use super::context::PartitionContext;
-use super::proposer::{EVICT_BYTES_MIN, EVICT_KEYS_COUNT_MAX};
+use super::eviction::{self, decision::Writes};
 use super::{Partition, WriteError};
 use crate::peer::forward::Fence;
 
@@ -26,12 +26,13 @@ impl Partition {
         self.group.sole_after().is_some_and(|index| store.applied_index() > index)
     }
 
-    /// Executes a write at once. `None`: it was not executed, and must be queued.
+    /// Executes a write of about this size at once. `None`: it was not executed, and must be queued.
     pub(crate) fn write_unlogged(
         &self,
         core: &PartitionContext,
         (slot, admitted): (Slot, &Admitted<'_, '_>),
         (fence, now): (Option<&Fence>, Instant),
+        bytes: usize,
     ) -> Option<Reply<'static>> {
         self.group.sole_after().filter(|_| !self.group.needs_log())?;
         // Before the store is locked: a change of the leadership takes these locks in this order.
@@ -39,6 +40,13 @@ impl Partition {
             |it| self.forwarded_writes(it, Vec::new()).expects(self.group.leader_term());
         if !fence.is_none_or(is_expected) {
             return None;
+        }
+        let lacks_memory = core.memory.excess_bytes() > 0;
+        if lacks_memory {
+            eviction::run_due_round(core);
+            if self.demands.must_wait(&self.memory) {
+                return None;
+            }
         }
         let write = admitted.write();
         let mut store = self.store.lock();
@@ -49,8 +57,8 @@ impl Partition {
         if self.clock.is_held() || is_long || !self.may_skip_log(&store) {
             return None;
         }
-        if self.memory.pressure().excess_bytes > 0 && !self.make_room(core, &mut store) {
-            return None;
+        if lacks_memory {
+            self.make_room(core, &mut store, bytes as u64);
         }
         if let Some(fence) = fence {
             store.skip_receipts(fence.request.time);
@@ -60,45 +68,23 @@ impl Partition {
         Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
     }
 
-    /// Evicts twice what was added since the last call, in one slice at most. Returns true if the excess has not grown.
-    /// Otherwise the writes of a full node would all be queued, their values copied twice more, and outrun the proposer.
+    /// Evicts before a write. Otherwise the writes of a full node would all be queued, and their values copied twice more.
     #[cold]
-    fn make_room(&self, core: &PartitionContext, store: &mut Store) -> bool {
-        let (policy, excess_bytes) =
-            (core.shared.settings.policy(), self.memory.pressure().excess_bytes);
-        // The minimum only protects the keys of other partitions. Fast writes use up the keys above it between two rounds.
-        let score_min =
-            if self.memory.has_all_keys() { Some(0) } else { self.demands.score_min(policy) };
-        let Some(score_min) = score_min else { return false };
-        if self.demands.must_wait(&self.memory) {
-            return false;
-        }
-        let left_bytes = self.demands.excess_bytes_left.load(Ordering::Relaxed);
-        let margin_bytes = if left_bytes == 0 { EVICT_BYTES_MIN } else { 1 };
-        let added_bytes = excess_bytes.saturating_sub(left_bytes);
-        let bytes = excess_bytes.min(added_bytes.saturating_mul(2)).saturating_add(margin_bytes);
-        let slice = EvictionSlice { bytes, bytes_min: 0, keys_count_max: EVICT_KEYS_COUNT_MAX };
+    fn make_room(&self, core: &PartitionContext, store: &mut Store, bytes: u64) {
+        let bytes = self.demands.unlogged_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
         // No use of a key may be later than this time.
         let time = self.time(Instant::now()).max(store.stamp());
-        let random = &mut || core.shared.rng.next_u64();
-        let victims = store.select_cold_victims((policy, score_min), slice, random, time);
+        let victims = self.select_victims(core, store, Writes::Unlogged { bytes }, time);
         if victims.is_empty() {
-            return false;
+            return;
         }
+        self.demands.unlogged_bytes.store(0, Ordering::Relaxed);
         self.change(store, |store| {
             for Victim { slot, key } in &victims {
                 let reply = store.write_unlogged(*slot, &Write::Evict { keys: vec![key] }, time);
                 reply.expect("a victim is in a slot of its store");
             }
         });
-        for Victim { key, .. } in &victims {
-            failpoints::emit(|| TraceEvent::Evicted { key });
-        }
-        core.shared.stats.evicted(victims.len() as u64);
-        core.memory.had_shortage.store(true, Ordering::Relaxed);
-        let excess_bytes = self.memory.pressure().excess_bytes;
-        self.demands.excess_bytes_left.store(excess_bytes, Ordering::Relaxed);
-        excess_bytes <= left_bytes
     }
 
     /// Applies an entry at once, while no other one is in progress. `None`: it must be proposed.

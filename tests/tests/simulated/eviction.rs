@@ -196,8 +196,14 @@ fn a_fast_writer_waits_for_the_eviction_of_small_keys_in_another_partition() {
 
 #[test]
 fn the_writes_of_a_full_sole_replica_do_not_wait_for_the_evictor() {
+    for (policy, seed) in [(Policy::AllKeysAdaptive, 3212), (Policy::AllKeysLru, 3214)] {
+        check_writes_do_not_wait(policy, seed);
+    }
+}
+
+fn check_writes_do_not_wait(policy: Policy, seed: u64) {
     let builder = Cluster::builder(1).partitions(1);
-    let mut cluster = builder.maxmemory(LIMIT_BYTES, Policy::AllKeysAdaptive).build(3214);
+    let mut cluster = builder.maxmemory(LIMIT_BYTES, policy).build(seed);
     let connections: Vec<_> = (0..20).map(|_| connect(&mut cluster, 1, 0)).collect();
     // With keys in a second partition, writes depend on the demand of the evictor.
     let other = connect(&mut cluster, 1, 1);

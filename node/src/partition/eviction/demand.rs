@@ -1,4 +1,5 @@
-//! The leader's part of node-wide eviction: records the demands of the nodes that lack memory, and answers with samples.
+//! The leader's part of node-wide eviction: records the demands of the nodes that lack memory, answers with samples, and
+//! selects the keys.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -6,12 +7,14 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_replication::MemoryPressure;
-use scatterhoard_ring::{NodeId, PartitionId, ReplicaId};
-use scatterhoard_store::{Policy, Store};
+use scatterhoard_replication::failpoints::{self, TraceEvent};
+use scatterhoard_ring::{Feature, NodeId, PartitionId, ReplicaId};
+use scatterhoard_store::{Policy, Store, UnixMillis, Victim};
 use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::decision::{self, DEMAND_TIMEOUT, Eviction, Facts, NodeDemand, ROUND_INTERVAL, Writes};
 use super::threshold::Sample;
 use crate::clock::WallClock as _;
 use crate::partition::Partition;
@@ -19,20 +22,11 @@ use crate::partition::context::PartitionContext;
 use crate::partition::memory::ReplicaMemory;
 use crate::peer::request::requests;
 
-/// Interval between the demands of a node, and the time for which a sample is reused.
-pub(super) const ROUND_INTERVAL: Duration = Duration::from_millis(20);
-
-/// A demand applies for this time, so that an entry can evict as soon as a node is full again.
-const DEMAND_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The same for scores that grow with time. After a pause, the busy keys of every partition would exceed an old minimum.
-pub(super) const AGING_SCORE_TIMEOUT: Duration = ROUND_INTERVAL.saturating_mul(5);
-
-/// Writes are delayed for this time after the last request for it.
-const WAIT_TIMEOUT: Duration = ROUND_INTERVAL.saturating_mul(2);
-
 /// Time for evicting a number of keys that was ordered.
 const ORDER_TIMEOUT: Duration = ROUND_INTERVAL.saturating_mul(5);
+
+/// A sample is not reused after the eviction of this part of its keys.
+const SAMPLE_EVICTED_PARTS: u64 = 16;
 
 /// A follower that has not applied more entries than this delays no writer.
 const LAG_ENTRIES_MAX: u64 = 64;
@@ -102,60 +96,91 @@ pub(crate) struct EvictResponse {
 
 impl Versioned for EvictResponse {}
 
-/// The eviction state of one partition.
+/// The eviction state of one partition. Its locks follow that of the store.
 #[derive(Default)]
 pub(crate) struct Demands {
-    by_node: Mutex<BTreeMap<NodeId, ReceivedDemand>>,
-    /// Time of the last order for a number of keys, and the [`Store::evicted_count`] that completes it.
-    order: Mutex<Option<(Instant, u64)>>,
+    by_node: Mutex<BTreeMap<NodeId, (Instant, NodeDemand)>>,
+    order: Mutex<Option<Order>>,
     /// Shared by all nodes that ask at about the same time.
-    sample: Mutex<Option<(Instant, Policy, Sample)>>,
-    /// The excess after the last eviction within a write.
-    pub(crate) excess_bytes_left: AtomicU64,
+    sample: Mutex<Option<CachedSample>>,
+    /// See [`Writes::Unlogged`].
+    pub(crate) unlogged_bytes: AtomicU64,
 }
 
-struct ReceivedDemand {
+/// A demand for a number of keys.
+#[derive(Clone, Copy)]
+struct Order {
     at: Instant,
-    /// The policy of this node at that time.
+    from: NodeId,
+    /// The [`Store::evicted_count`] that completes it.
+    evicted_count: u64,
+}
+
+struct CachedSample {
+    at: Instant,
     policy: Policy,
-    /// `None` for a random policy.
-    score_min: Option<u64>,
-    must_wait: bool,
-    is_own: bool,
+    evicted_count: u64,
+    sample: Sample,
 }
 
 impl Demands {
-    /// Number of keys that have to be evicted, whether or not memory is missing.
-    pub(crate) fn ordered_count(&self, store: &Mutex<Store>) -> usize {
-        let order = self.order.lock().filter(|(at, _)| at.elapsed() < ORDER_TIMEOUT);
-        order.map_or(0, |(_, count)| count.saturating_sub(store.lock().evicted_count()) as usize)
-    }
-
-    /// The minimum score that allows the most keys. `None`: no node has sent one yet, or the policy is random.
-    pub(crate) fn score_min(&self, policy: Policy) -> Option<u64> {
-        let timeout = if policy.has_aging_scores() { AGING_SCORE_TIMEOUT } else { DEMAND_TIMEOUT };
-        let mut by_node = self.by_node.lock();
-        by_node.retain(|_, it| it.policy == policy && it.at.elapsed() < timeout);
-        // While its writes wait, a partition contributes more than its random part.
-        by_node.values().filter_map(|it| it.score_min.or(it.must_wait.then_some(0))).min()
-    }
-
     /// Orders keys, unless another node has done so in this round: all nodes usually report the same writes.
-    fn order(&self, store: &Mutex<Store>, keys_count: u64) {
-        let (count, now) =
-            (store.lock().evicted_count().saturating_add(keys_count), Instant::now());
+    fn order(&self, store: &Mutex<Store>, from: NodeId, keys_count: u64) {
+        let evicted_count = store.lock().evicted_count().saturating_add(keys_count);
         let mut order = self.order.lock();
-        if order.is_none_or(|(at, _)| now - at >= ROUND_INTERVAL) {
-            *order = Some((now, count));
+        if order.is_none_or(|it| it.from == from || it.at.elapsed() >= ROUND_INTERVAL) {
+            *order = Some(Order { at: Instant::now(), from, evicted_count });
         }
     }
 
-    /// Returns true if a node needs the writes to wait. No round follows the end of a shortage, so the demand of this node
-    /// ends with its excess. Otherwise a burst that is evicted in a millisecond would cost the whole timeout.
+    /// Returns true if a node needs the writes to wait.
     pub(crate) fn must_wait(&self, memory: &ReplicaMemory) -> bool {
-        let is_needed = |it: &ReceivedDemand| !it.is_own || memory.pressure().excess_bytes > 0;
         let by_node = self.by_node.lock();
-        by_node.values().any(|it| it.must_wait && it.at.elapsed() < WAIT_TIMEOUT && is_needed(it))
+        by_node.values().filter(|(_, it)| it.must_wait).any(|&(at, demand)| {
+            decision::delays_writes(demand, at.elapsed(), memory.pressure().excess_bytes)
+        })
+    }
+}
+
+impl Partition {
+    /// Selects the keys that this leader has to evict before its next writes, and counts them as evicted.
+    pub(crate) fn select_victims(
+        &self,
+        core: &PartitionContext,
+        store: &Store,
+        writes: Writes,
+        time: UnixMillis,
+    ) -> Vec<Victim> {
+        let order = self.demands.order.lock().filter(|it| it.at.elapsed() < ORDER_TIMEOUT);
+        let ordered_count =
+            order.map_or(0, |it| it.evicted_count.saturating_sub(store.evicted_count()) as usize);
+        let excess_bytes = self.excess_bytes();
+        if excess_bytes == 0 && ordered_count == 0 {
+            return Vec::new();
+        }
+        let (database, now) = (self.id.database(), Instant::now());
+        let policy = core.shared.settings.policy();
+        let has_demands = core.shared.allows(Feature::NodeEviction);
+        let mut by_node = self.demands.by_node.lock();
+        by_node.retain(|_, (at, _)| now - *at < DEMAND_TIMEOUT);
+        let demands = Vec::from_iter(by_node.values().map(|&(at, demand)| (now - at, demand)));
+        let demands = has_demands.then_some(&demands[..]);
+        let facts = Facts { policy, excess_bytes, demands, ordered_count, writes };
+        let Some(Eviction { score_min, slice }) = decision::decide(facts) else {
+            return Vec::new();
+        };
+        let random = &mut || core.shared.rng.next_u64();
+        let victims = store.select_cold_victims((policy, score_min), slice, random, time);
+        if victims.is_empty() {
+            // A search without a result is the most expensive one, so the next waits for a new demand.
+            by_node.values_mut().for_each(|(_, demand)| demand.score_min = None);
+            *self.demands.order.lock() = None;
+        }
+        for Victim { key, .. } in &victims {
+            failpoints::emit(|| TraceEvent::Evicted { database, key });
+        }
+        core.shared.stats.evicted(database, victims.len() as u64);
+        victims
     }
 }
 
@@ -180,27 +205,27 @@ pub(crate) fn handle_request(
             partition.group.record_pressure(replica, pressure, applied_index);
         }
         let score_min = match demand {
-            Demand::Cold { score_min } => {
-                if shortage.is_overdue {
-                    partition.demands.order(&partition.store, 1);
-                }
-                Some(score_min)
-            }
-            Demand::Random { part } => {
-                // A follower may not have applied the last evictions yet.
-                if from == core.shared.node || partition.group.follower_excess_bytes() > 0 {
-                    let (keys_count, _) = partition.store.lock().evictable(policy);
-                    // Rounded at random, so that each key of a small partition has the same chance.
-                    let rounding = core.shared.rng.next_u64() as f64 / u64::MAX as f64;
-                    let count = part * keys_count as f64 + rounding;
-                    partition.demands.order(&partition.store, count as u64);
-                }
-                None
-            }
+            Demand::Cold { score_min } => Some(score_min),
+            // While its writes wait, a partition contributes more than its random part.
+            Demand::Random { .. } => must_wait.then_some(0),
         };
         let is_own = from == core.shared.node;
-        let received = ReceivedDemand { at: Instant::now(), policy, score_min, must_wait, is_own };
-        partition.demands.by_node.lock().insert(from, received);
+        let received = NodeDemand { policy, score_min, must_wait, is_own };
+        partition.demands.by_node.lock().insert(from, (Instant::now(), received));
+        match demand {
+            Demand::Cold { .. } if shortage.is_overdue => {
+                partition.demands.order(&partition.store, from, 1)
+            }
+            // A follower may not have applied the last evictions yet.
+            Demand::Random { part } if is_own || partition.group.follower_excess_bytes() > 0 => {
+                let (keys_count, _) = partition.store.lock().evictable(policy);
+                // Rounded at random, so that each key of a small partition has the same chance.
+                let rounding = core.shared.rng.next_u64() as f64 / u64::MAX as f64;
+                let count = part * keys_count as f64 + rounding;
+                partition.demands.order(&partition.store, from, count as u64);
+            }
+            Demand::Cold { .. } | Demand::Random { .. } => {}
+        }
         partition.over_limit.notify_one();
         let sample = is_comparable.then(|| sample(core, partition, policy));
         samples.push((replica, sample.unwrap_or_default()));
@@ -210,20 +235,23 @@ pub(crate) fn handle_request(
 
 /// A recent sample of the local replica.
 pub(super) fn sample(core: &PartitionContext, partition: &Partition, policy: Policy) -> Sample {
-    let (mut cached, now) = (partition.demands.sample.lock(), Instant::now());
-    if let Some((at, cached_policy, sample)) = &*cached
-        && *cached_policy == policy
-        && now - *at < ROUND_INTERVAL
-    {
-        return sample.clone();
-    }
+    let now = Instant::now();
     let time = partition.time(now).max(core.shared.wall.now());
     let store = partition.store.lock();
+    let (mut cached, evicted_count) = (partition.demands.sample.lock(), store.evicted_count());
+    if let Some(cached) = &*cached
+        && cached.policy == policy
+        && now - cached.at < ROUND_INTERVAL
+        && evicted_count.abs_diff(cached.evicted_count)
+            <= cached.sample.keys_count / SAMPLE_EVICTED_PARTS
+    {
+        return cached.sample.clone();
+    }
     let (keys_count, bytes) = store.evictable(policy);
     // No use of a key may be later than this time.
     let time = time.max(store.stamp());
     let scores = store.sample_scores(policy, &mut || core.shared.rng.next_u64(), time);
     let sample = Sample { keys_count, bytes, scores };
-    *cached = Some((now, policy, sample.clone()));
+    *cached = Some(CachedSample { at: now, policy, evicted_count, sample: sample.clone() });
     sample
 }

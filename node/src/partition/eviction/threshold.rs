@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Keys from this coldest part of the memory may be evicted. Each leader takes its coldest keys first, so this only
 /// has to exclude the partitions without cold keys. It must also last until the next round.
-const COLD_PARTS: u64 = 8;
+const COLD_PARTS: u64 = 4;
 
 /// A random policy frees this much in addition to the excess, so that not every write needs a round.
 const RANDOM_MARGIN_BYTES: u64 = 64 << 10;
@@ -69,8 +69,8 @@ mod tests {
     }
 
     #[test]
-    fn equal_partitions_evict_from_their_coldest_eighth() {
-        assert_eq!(score_min(&[&sample(0..64), &sample(0..64)], 1), 56);
+    fn equal_partitions_evict_from_their_coldest_quarter() {
+        assert_eq!(score_min(&[&sample(0..64), &sample(0..64)], 1), 48);
         assert_eq!(score_min(&[], 1), 0);
     }
 

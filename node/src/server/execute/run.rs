@@ -174,7 +174,7 @@ impl Run {
             let fence = round.context.peer.as_ref().map(|peer| &peer.fence);
             let core = &round.core.partitions;
             if let Some(reply) =
-                self.partition.write_unlogged(core, (slot, &admitted), (fence, round.now))
+                self.partition.write_unlogged(core, (slot, &admitted), (fence, round.now), bytes)
             {
                 return Joined::Answered(round.put_reply(&reply));
             }
