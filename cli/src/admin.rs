@@ -24,8 +24,8 @@ use crate::remote::http_client::{HttpClient, HttpResponse};
 pub(crate) use crate::remote::queries::{decode, get, get_json, response_error};
 use crate::units::HumanDuration;
 
-/// Timeout for a change. Longer, because a leave request needs the controller.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Timeout for a change. Longer, because it needs the controller, and may need an estimate of its evictions.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout for a query that a node has to compute, possibly after those of other clients.
 const COMPUTATION_TIMEOUT: Duration = Duration::from_mins(4);
@@ -181,6 +181,8 @@ fn request_leave(
     if !(200..300).contains(&response.status) {
         return response_error(client, &response);
     }
+    // The further lines are warnings.
+    print_text(response.text.split_once('\n').map_or("", |(_, rest)| rest));
     let node = name.map_or_else(|| format!("the node at {client}"), str::to_owned);
     let Some((observer, wait)) = observer.zip(wait) else {
         print_text(&format!("{node} is leaving; `hoard status` shows the progress\n"));

@@ -144,6 +144,21 @@ tests:
                 At 100 %, writes fail, because the policy is noeviction. It has 3.8GiB of keys and values. Add a node,
                 or raise maxmemory.
 
+  - name: protected databases are reported before they fill a node
+    interval: 1m
+    input_series:
+      - {series: 'hoard_memory_protected_bytes{job="hoard", instance="a:8379"}', values: '850x10'}
+      - {series: 'hoard_memory_max_bytes{job="hoard", instance="a:8379"}', values: '1000x10'}
+      - {series: 'hoard_memory_protected_bytes{job="hoard", instance="b:8379"}', values: '750x10'}
+      - {series: 'hoard_memory_max_bytes{job="hoard", instance="b:8379"}', values: '1000x10'}
+      - {series: 'hoard_memory_protected_bytes{job="hoard", instance="c:8379"}', values: '850x10'}
+      - {series: 'hoard_memory_max_bytes{job="hoard", instance="c:8379"}', values: '0x10'}
+    promql_expr_test:
+      - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="HoardProtectedDataNearlyFull", instance="a:8379"}', value: 1}
+
   - name: recovered partitions are reported for an hour, also if the process has just started
     interval: 1m
     input_series:

@@ -6,6 +6,7 @@ pub(crate) mod backup;
 mod balance;
 pub(crate) mod cluster_view;
 pub(crate) mod context;
+mod database_usage;
 pub(crate) mod events;
 #[cfg(test)]
 mod fixture;

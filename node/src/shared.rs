@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use scatterhoard_cluster::{Network, Peers, Tasks};
 use scatterhoard_replication::{ClusterMapWatch, Standstills};
-use scatterhoard_ring::{Build, ClusterVersion, Endpoints, Feature, NodeId};
+use scatterhoard_ring::{Build, ClusterVersion, Database, Endpoints, Feature, NodeId};
+use scatterhoard_store::Policy;
 use scatterhoard_store::UnixMillis;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep};
@@ -87,6 +88,16 @@ impl Shared {
     /// Returns true if all members can read a feature, so that this node may send or propose it.
     pub(crate) fn allows(&self, feature: Feature) -> bool {
         self.cluster_map.newest().is_some_and(|map| map.versions.allows(feature))
+    }
+
+    /// Returns true if the cluster protects a database from eviction.
+    pub(crate) fn is_protected(&self, database: Database) -> bool {
+        self.cluster_map.newest().is_some_and(|map| map.is_protected(database))
+    }
+
+    /// The eviction policy that the clients of a database can rely on.
+    pub(crate) fn reported_policy(&self, database: Database) -> Policy {
+        if self.is_protected(database) { Policy::NoEviction } else { self.settings.policy() }
     }
 
     /// Returns true if the replicas of the cluster write files.

@@ -373,6 +373,10 @@ impl Stats {
         self.keyspace.misses()
     }
 
+    pub(crate) fn evicted_from(&self, database: Database) -> u64 {
+        self.evicted[usize::from(database.number())].load(Ordering::Relaxed)
+    }
+
     pub(crate) fn evicted_count(&self) -> u64 {
         self.evicted.iter().map(|count| count.load(Ordering::Relaxed)).sum()
     }

@@ -160,8 +160,6 @@ pub enum TraceEvent<'a> {
     },
     /// A leader has selected a key for eviction.
     Evicted {
-        /// Its database.
-        database: scatterhoard_ring::Database,
         /// The key.
         key: &'a [u8],
     },

@@ -93,6 +93,8 @@ pub struct Observed {
     pub failed_disks: BTreeSet<NodeId>,
     /// Free memory in bytes, of the members that do not evict keys.
     pub free_bytes: BTreeMap<NodeId, u64>,
+    /// `maxmemory` of the members that evict keys. Only their protected databases must fit.
+    pub eviction_limits: BTreeMap<NodeId, u64>,
     /// Members without any contact for some seconds, in which a restarted node would have joined.
     pub silent: BTreeSet<NodeId>,
     /// Members that have been silent or had a failed disk for less than `--replace-after`.

@@ -6,14 +6,14 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use scatterhoard_api::{
-    ClusterStatus, DataFolder, FailedReplica, HitRatioEstimate, LaggingFollower, Level, LostGroup,
-    Member, MemberState, Partition, Status,
+    ClusterStatus, DataFolder, DatabaseUsage, FailedReplica, HitRatioEstimate, LaggingFollower,
+    Level, LostGroup, Member, MemberState, Partition, Status,
 };
 
 use crate::admin;
 use crate::admin::{balancing, hit_ratio, moves, persistence, replicas};
 use crate::args::StatusArgs;
-use crate::output::numbers::format_share;
+use crate::output::numbers::{format_bytes, format_share};
 use crate::output::terminal;
 use crate::print_text;
 use crate::remote::http_client::HttpClient;
@@ -31,7 +31,13 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     }
     let mut overview = parse(&response.text).with_context(|| client.to_string())?;
     // The node asks the other members itself: from here, their HTTP ports may be unreachable.
-    if !overview.data_folders.is_empty() || !overview.cluster.partitions.iter().all(is_known) {
+    let may_evict = overview.cluster.members.iter().any(|it| it.memory_limit_bytes > Some(0));
+    let lacks_sizes = overview.cluster.database_usage.iter().any(|it| it.keys.is_none());
+    if may_evict
+        || lacks_sizes
+        || !overview.data_folders.is_empty()
+        || !overview.cluster.partitions.iter().all(is_known)
+    {
         overview = parse(&admin::get(client, "/api/status?cluster")?.text)
             .with_context(|| client.to_string())?;
     }
@@ -52,6 +58,15 @@ fn parse(response: &str) -> anyhow::Result<Overview> {
     cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
     let hit_ratios = cluster.hit_ratio_estimate.take().into_iter().collect();
     Ok(Overview { id, name, cluster, data_folders, hit_ratios })
+}
+
+fn describe_usage(usage: &DatabaseUsage) -> String {
+    let name = usage.number.map_or("the cluster port".to_owned(), |it| format!("database {it}"));
+    let size = usage.keys.zip(usage.bytes).map_or("unknown".to_owned(), |(keys, bytes)| {
+        format!("{keys} ({})", format_bytes(bytes as f64))
+    });
+    let protection = if usage.protected { ", protected from eviction" } else { "" };
+    format!("keys of {name}: {size}, {} evicted{protection}\n", usage.evicted_keys)
 }
 
 /// The error for a node that is not a member, from its reasons.
@@ -134,6 +149,7 @@ impl Overview {
         page.extend(self.cluster.partitioning.as_ref().map(balancing::describe));
         page.extend(self.cluster.replication.as_ref().map(replicas::describe));
         page.extend(self.cluster.persistence.as_ref().map(persistence::describe));
+        page.extend(self.cluster.database_usage.iter().map(describe_usage));
         page.extend(hit_ratio::describe(&self.hit_ratios));
         page.push('\n');
         page += &self.render_members();

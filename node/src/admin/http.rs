@@ -29,7 +29,7 @@ use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use scatterhoard_api::{DOCUMENT, Operation};
 use scatterhoard_cluster::{BoxStream, ConnectionLimit, Listener};
-use scatterhoard_ring::{MemberState, NodeId};
+use scatterhoard_ring::{MapChange, MemberState, NodeId};
 use serde::Serialize;
 use tracing::{debug, warn};
 
@@ -40,6 +40,7 @@ use permissions::Permissions;
 use crate::admin::context::{AdminContext, CommandExecutor};
 use crate::admin::inspect;
 use crate::admin::metrics;
+use crate::admin::preview;
 use crate::admin::readiness;
 use crate::admin::scale;
 use crate::admin::status;
@@ -218,7 +219,7 @@ async fn handle_request(
         Operation::SlowCommands => inspect(InspectRequest::SlowCommands).await,
         Operation::Clients => inspect(InspectRequest::Clients).await,
         Operation::Live => response(StatusCode::OK, "text/event-stream", live::body(core)),
-        Operation::Leave => leave(core),
+        Operation::Leave => leave(core).await,
         Operation::Drain => match query_value(query, "node") {
             Some(name) => drain_node(core, &name).await,
             None => missing_node_response(),
@@ -338,12 +339,14 @@ fn denied_response(core: &AdminContext, from: SocketAddr, reason: &Denied) -> Re
     }
 }
 
-fn leave(core: &AdminContext) -> Response<Body> {
+async fn leave(core: &Arc<AdminContext>) -> Response<Body> {
     if let Some(text) = persistence::restart_text(core) {
         return text_response(StatusCode::SERVICE_UNAVAILABLE, text);
     }
+    let warning =
+        preview::eviction_warning(core, MapChange::MarkLeaving { node: core.shared.node }).await;
     core.control.leave_requested.cancel();
-    text_response(StatusCode::ACCEPTED, "leaving\n".to_owned())
+    text_response(StatusCode::ACCEPTED, format!("leaving{warning}\n"))
 }
 
 async fn drain_node(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
@@ -358,8 +361,12 @@ async fn drain_node(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
     if let Err(reason) = scale::check_members_count(&map, staying.count()) {
         return text_response(StatusCode::CONFLICT, format!("{reason}; add a node first\n"));
     }
+    let warning =
+        preview::eviction_warning(core, MapChange::MarkLeaving { node: member.node }).await;
     match controller_client::request_leave(&core.control, member.node, LeaveMode::Drain).await {
-        Ok(()) => text_response(StatusCode::ACCEPTED, format!("{name} is being drained\n")),
+        Ok(()) => {
+            text_response(StatusCode::ACCEPTED, format!("{name} is being drained{warning}\n"))
+        }
         Err(reason) => text_response(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }

@@ -10,6 +10,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use scatterhoard_ring::Database;
 use scatterhoard_script::REDIS_VERSION;
 use tokio::time::Instant;
 
@@ -24,12 +25,19 @@ use crate::partition::Partition;
 use crate::shared::VERSION;
 use crate::stats::{CommandCount, Rates};
 
+/// The port and the selected database of the client that asks.
+#[derive(Clone, Copy)]
+pub(crate) struct Viewer {
+    pub(crate) origin: Origin,
+    pub(crate) database: Database,
+}
+
 /// A section: its name, whether `INFO` without arguments includes it, and the function that writes its
 /// fields.
 struct Section {
     name: &'static str,
     by_default: bool,
-    write: fn(&AdminContext, Origin, &mut Lines),
+    write: fn(&AdminContext, Viewer, &mut Lines),
 }
 
 const SECTIONS: [Section; 13] = [
@@ -62,7 +70,7 @@ pub(crate) struct DatabaseSize {
 }
 
 /// The requested sections, or the default sections if none is requested, in a fixed order.
-pub(crate) fn text(core: &AdminContext, origin: Origin, requested: &[&[u8]]) -> String {
+pub(crate) fn text(core: &AdminContext, viewer: Viewer, requested: &[&[u8]]) -> String {
     let mut lines = Lines(String::with_capacity(4096));
     for section in SECTIONS.iter().filter(|section| is_requested(section, requested)) {
         if !lines.0.is_empty() {
@@ -71,7 +79,7 @@ pub(crate) fn text(core: &AdminContext, origin: Origin, requested: &[&[u8]]) -> 
         lines.0.push_str("# ");
         lines.0.push_str(section.name);
         lines.0.push_str("\r\n");
-        (section.write)(core, origin, &mut lines);
+        (section.write)(core, viewer, &mut lines);
     }
     lines.0
 }
@@ -126,6 +134,9 @@ pub(crate) fn memory_advice(core: &AdminContext) -> String {
         }
         advice.push_str(match (core.shared.settings.refuses_when_full(), core.partitions.memory.can_evict()) {
             (true, _) => "The policy is noeviction: writes that need memory are refused.\n",
+            _ if core.partitions.memory.is_full_of_protected_keys() => {
+                "The keys of noeviction-databases fill it: writes that need memory are refused.\n"
+            }
             (false, false) => {
                 "The policy evicts only keys with a TTL, and there are none: writes that need memory are refused.\n"
             }
@@ -152,7 +163,7 @@ pub(crate) fn memory_advice(core: &AdminContext) -> String {
     if advice.is_empty() { "No memory issue was found.\n".to_owned() } else { advice }
 }
 
-fn server(core: &AdminContext, origin: Origin, lines: &mut Lines) {
+fn server(core: &AdminContext, Viewer { origin, .. }: Viewer, lines: &mut Lines) {
     let port = match origin {
         Origin::Cluster | Origin::Peer => core.shared.bound.listen.port(),
         Origin::AnyKey => core.shared.bound.any_key.port(),
@@ -189,7 +200,7 @@ fn server(core: &AdminContext, origin: Origin, lines: &mut Lines) {
     lines.put("disabled_commands", core.shared.users.disabled_commands().join(","));
 }
 
-fn clients(core: &AdminContext, _: Origin, lines: &mut Lines) {
+fn clients(core: &AdminContext, _: Viewer, lines: &mut Lines) {
     let clients = core.client_registry.stats();
     lines.put("connected_clients", clients.count);
     lines.put("any_key_clients", clients.any_key_count);
@@ -215,7 +226,7 @@ fn clients(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("total_blocking_keys_on_nokey", awaited.iter().map(|it| it.by_groups).sum::<usize>());
 }
 
-fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
+fn memory(core: &AdminContext, viewer: Viewer, lines: &mut Lines) {
     let memory = MemoryUsage::measure(&core.control);
     let (used, max) = (memory.used_bytes(), core.shared.settings.maxmemory());
     let (peak, system) = (core.shared.stats.memory_peak_bytes(), system_bytes().unwrap_or(0));
@@ -238,7 +249,8 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("number_of_cached_scripts", scripts_count);
     lines.put("maxmemory", max);
     lines.put("maxmemory_human", human_bytes(max));
-    lines.put("maxmemory_policy", core.shared.settings.policy());
+    lines.put("maxmemory_policy", core.shared.reported_policy(viewer.database));
+    lines.put("mem_protected_databases", core.partitions.memory.protected_bytes());
     lines.put("mem_fragmentation_ratio", format_args!("{:.2}", memory.fragmentation()));
     lines.put("mem_fragmentation_bytes", memory.resident_bytes.saturating_sub(used));
     lines.put("mem_not_counted_for_evict", used - memory.data_bytes);
@@ -262,7 +274,7 @@ fn memory(core: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("lazyfree_pending_objects", 0);
 }
 
-fn stats(core: &AdminContext, _: Origin, lines: &mut Lines) {
+fn stats(core: &AdminContext, _: Viewer, lines: &mut Lines) {
     let (stats, Rates { commands, bytes_in, bytes_out }) =
         (&core.shared.stats, core.shared.stats.rates());
     let clients = core.client_registry.stats();
@@ -319,7 +331,7 @@ pub(crate) fn replication_offset(core: &AdminContext) -> u64 {
 }
 
 /// Replicas have no lag: their reads go to the leaders.
-fn replication(core: &AdminContext, origin: Origin, lines: &mut Lines) {
+fn replication(core: &AdminContext, Viewer { origin, .. }: Viewer, lines: &mut Lines) {
     let offset = replication_offset(core);
     match roles::role(core, origin) {
         Role::Master { replicas } => {
@@ -361,7 +373,7 @@ fn replication(core: &AdminContext, origin: Origin, lines: &mut Lines) {
     lines.put("repl_backlog_histlen", 0);
 }
 
-fn cpu(_: &AdminContext, _: Origin, lines: &mut Lines) {
+fn cpu(_: &AdminContext, _: Viewer, lines: &mut Lines) {
     let (user, system) = cpu_secs().unwrap_or((0.0, 0.0));
     lines.put("used_cpu_sys", format_args!("{system:.6}"));
     lines.put("used_cpu_user", format_args!("{user:.6}"));
@@ -369,7 +381,7 @@ fn cpu(_: &AdminContext, _: Origin, lines: &mut Lines) {
     lines.put("used_cpu_user_children", "0.000000");
 }
 
-fn commands(core: &AdminContext, _: Origin, lines: &mut Lines) {
+fn commands(core: &AdminContext, _: Viewer, lines: &mut Lines) {
     for count in core.shared.stats.commands() {
         let CommandCount { name, calls, script_calls, usec, rejected, failed, .. } = count;
         let calls = calls + script_calls;
@@ -385,7 +397,7 @@ fn commands(core: &AdminContext, _: Origin, lines: &mut Lines) {
 }
 
 /// Percentiles are the upper bounds of their histogram buckets: at most twice the real duration.
-fn latencies(core: &AdminContext, _: Origin, lines: &mut Lines) {
+fn latencies(core: &AdminContext, _: Viewer, lines: &mut Lines) {
     for count in core.shared.stats.commands().iter().filter(|count| count.calls > 0) {
         let [p50, p99, p999] = [500, 990, 999].map(|per_mille| count.usec_max(per_mille));
         lines.put(
@@ -395,13 +407,13 @@ fn latencies(core: &AdminContext, _: Origin, lines: &mut Lines) {
     }
 }
 
-fn errors(core: &AdminContext, _: Origin, lines: &mut Lines) {
+fn errors(core: &AdminContext, _: Viewer, lines: &mut Lines) {
     for (code, count) in core.shared.stats.errors_by_name() {
         lines.put(format_args!("errorstat_{code}"), format_args!("count={count}"));
     }
 }
 
-fn cluster(core: &AdminContext, origin: Origin, lines: &mut Lines) {
+fn cluster(core: &AdminContext, Viewer { origin, .. }: Viewer, lines: &mut Lines) {
     lines.put("cluster_enabled", u8::from(origin == Origin::Cluster));
     let map = core.shared.cluster_map.newest();
     let members = map.iter().flat_map(|map| map.members.values());

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
+use crate::admin::database_usage;
 use crate::admin::hit_ratio;
 use crate::admin::replication;
 use crate::admin::status::{self, PartitionReport};
@@ -89,11 +90,14 @@ pub(crate) async fn complete_status(core: &Arc<AdminContext>) -> Status {
     let reports = collect(core, &InspectRequest::Partitions).await;
     let folders = reports.iter().flat_map(partition_reports).filter_map(|report| match report {
         PartitionReport::Folder { data_folder } => Some(data_folder),
-        PartitionReport::Copying { .. } | PartitionReport::Led(_) => None,
+        PartitionReport::Copying { .. }
+        | PartitionReport::Evictions { .. }
+        | PartitionReport::Led(_) => None,
     });
     let mut status = status::with_folders(core, folders.collect());
     add_partition_reports(&mut status, &reports);
     status.details.iter_mut().for_each(replication::add_progress);
+    status.details.iter_mut().for_each(database_usage::add_sizes);
     status
 }
 
@@ -117,7 +121,15 @@ fn add_partition_reports(status: &mut Status, reports: &[MemberReport<Value>]) {
                         *known = *led;
                     }
                 }
-                PartitionReport::Led(None) | PartitionReport::Folder { .. } => {}
+                PartitionReport::Evictions { database_usage } if report.member != status.name => {
+                    status
+                        .details
+                        .iter_mut()
+                        .for_each(|it| database_usage::add_evictions(it, &database_usage));
+                }
+                PartitionReport::Evictions { .. }
+                | PartitionReport::Led(None)
+                | PartitionReport::Folder { .. } => {}
             }
         }
     }

@@ -3,6 +3,7 @@
 //! Names, types and labels are stable: alert rules and dashboards of users depend on them. They are listed in
 //! `docs/monitoring/metrics.md`, which a test compares with a running node. Only the help texts explain their meanings.
 
+mod databases;
 mod disk;
 mod replication;
 
@@ -374,6 +375,7 @@ fn memory(page: &mut MetricsPage, core: &AdminContext) {
         "1 if keys may be evicted when memory is full, 0 with the policy noeviction.",
         u8::from(!core.shared.settings.refuses_when_full()),
     );
+    databases::write(page, core);
     page.gauge(
         "hoard_pending_bytes",
         "Bytes of pending writes to databases in all replicas on this node.",

@@ -1,14 +1,18 @@
 //! Preview of the controller's work, for `hoard rebalance`. Any node computes it, from the reports of the leaders.
 
+mod evictions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use scatterhoard_api::{self as api, Change, Step, StepKind};
 use scatterhoard_ring::{
     ChangeError, ClusterMap, Database, GroupId, LeaderReport, LeaderReports, MapChange, NodeId,
-    Observed, PartitionCount, PartitionId, Placement, Reshape, SlotRange,
+    Observed, PartitionId, Placement, Reshape, SlotRange,
 };
 
+use self::evictions::Evictions;
 use crate::admin::context::AdminContext;
 use crate::admin::partitioning::{database_of, ends, seconds};
 use crate::admin::{balance, inspect};
@@ -19,13 +23,40 @@ use crate::partition::memory;
 /// The number of partitions of a step that is no reshape.
 const ONE_PARTITION: Change = Change { before: 1, after: 1 };
 
-/// Computes the preview, for another intended number of partitions if one is `assumed`.
+/// Time that a command waits for the estimate of its evictions.
+const ESTIMATE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Estimates the evictions after these changes, before they are made. `None`: there are none.
+///
+/// # Errors
+/// The reason why there is no estimate.
+pub(super) async fn eviction(
+    core: &Arc<AdminContext>,
+    changes: Vec<MapChange>,
+) -> Result<Option<api::Eviction>, String> {
+    if changes.is_empty() || memory::eviction_limits(&core.partitions.views.borrow()).is_empty() {
+        return Ok(None);
+    }
+    let computed = tokio::time::timeout(ESTIMATE_TIMEOUT, Box::pin(compute(core, changes))).await;
+    Ok(computed.map_err(|_| "the estimate takes too long")??.eviction)
+}
+
+/// The result of [`eviction`] for the response to a command: empty, or a line break and a warning.
+pub(super) async fn eviction_warning(core: &Arc<AdminContext>, change: MapChange) -> String {
+    match eviction(core, vec![change]).await {
+        Ok(None) => String::new(),
+        Ok(Some(eviction)) => format!("\nwarning: {eviction}"),
+        Err(reason) => format!("\nwarning: keys may be evicted ({reason}); see `hoard rebalance`"),
+    }
+}
+
+/// Computes the preview, after the `assumed` changes of the map.
 ///
 /// # Errors
 /// The reason why there is none.
 pub(super) async fn compute(
     core: &Arc<AdminContext>,
-    assumed: Option<PartitionCount>,
+    assumed: Vec<MapChange>,
 ) -> Result<api::Preview, String> {
     let turn = Arc::clone(&core.preview_turn).lock_owned().await;
     let status = inspect::complete_status(core).await;
@@ -37,9 +68,11 @@ pub(super) async fn compute(
         // The work continues if the client disconnects, and the next one must wait for its end.
         let _turn = turn;
         let mut map = ClusterMap::clone(&map);
-        if let Some(count) = assumed.filter(|&count| count != map.partitioning.count) {
-            apply(&mut map, &MapChange::SetPartitionCount { count })
-                .map_err(|it| it.to_string())?;
+        for change in &assumed {
+            match apply(&mut map, change) {
+                Ok(()) | Err(ChangeError::Unchanged) => {}
+                Err(error) => return Err(error.to_string()),
+            }
         }
         describe(map, &details.partitions, &observed, rate).map_err(|error| error.to_string())
     })
@@ -61,6 +94,7 @@ pub(super) fn observe(core: &AdminContext, map: &ClusterMap) -> Observed {
         slow_for_long: health::members_slow_for(&core.control, health::RELIEVE_AFTER),
         failed_disks: health::members_with_failed_disks(&core.control),
         free_bytes: memory::free_bytes_by_node(&view),
+        eviction_limits: memory::eviction_limits(&view),
         ..Observed::default()
     }
 }
@@ -72,7 +106,7 @@ fn describe(
     transfer_rate: u64,
 ) -> Result<api::Preview, ChangeError> {
     let planned = scatterhoard_ring::preview(&map, &reports(&map, actual), observed);
-    let mut replay = Replay { map, actual, steps: Vec::new(), sent_bytes: BTreeMap::new() };
+    let mut replay = Replay::new(map, actual, observed);
     let count = |map: &ClusterMap| map.partitions_of(Database::ZERO).count() as u32;
     let partitions = Change { before: count(&replay.map), after: count(&planned.map) };
     actual.iter().for_each(|partition| replay.add_running(partition));
@@ -88,6 +122,7 @@ fn describe(
         transfer_rate,
         seconds_min: seconds(replay.sent_bytes.into_values().max().unwrap_or(0), transfer_rate),
         steps: replay.steps,
+        eviction: replay.evictions.total(),
     })
 }
 
@@ -141,6 +176,7 @@ struct Replay<'a> {
     steps: Vec<Step>,
     /// Bytes to send, by the name of the leader.
     sent_bytes: BTreeMap<Option<String>, u64>,
+    evictions: Evictions,
 }
 
 /// The members with a replica of a partition, and its leader.
@@ -149,7 +185,12 @@ struct Roles {
     leader: Option<String>,
 }
 
-impl Replay<'_> {
+impl<'a> Replay<'a> {
+    fn new(map: ClusterMap, actual: &'a [api::Partition], observed: &Observed) -> Self {
+        let evictions = Evictions::new(actual, observed.eviction_limits.clone());
+        Self { map, actual, steps: Vec::new(), sent_bytes: BTreeMap::new(), evictions }
+    }
+
     /// Adds the steps that the cluster map already has, and the partition has not completed.
     fn add_running(&mut self, known: &api::Partition) {
         let before = Roles { replicas: holders(known).to_vec(), leader: known.leader.clone() };
@@ -217,6 +258,9 @@ impl Replay<'_> {
             let bytes = (size as f64 * unsent_part(to)) as u64;
             *self.sent_bytes.entry(before.leader.clone()).or_default() += bytes;
             self.steps.push(step(StepKind::Move, removed.next(), Some(to), bytes));
+            if let Some(member) = self.map.member_named(to) {
+                self.evictions.make_room(&self.map, member.node);
+            }
         }
         self.steps.extend(removed.map(|from| step(StepKind::Move, Some(from), None, 0)));
         if after.leader.is_some() && after.leader != before.leader {
@@ -307,8 +351,7 @@ mod tests {
     fn a_child_moves_with_its_part_of_the_bytes() {
         let (map, actual) = (map(&[100; 2], 1), [actual(&["n1"])]);
         let changes = [split(&map, 0), place(2, &[2], 2)];
-        let mut replay =
-            Replay { map, actual: &actual, steps: Vec::new(), sent_bytes: BTreeMap::new() };
+        let mut replay = Replay::new(map, &actual, &Observed::default());
         changes.iter().for_each(|change| replay.add_change(change).unwrap());
         assert_eq!(
             lines(&replay.steps),

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use scatterhoard_api::Scaling;
-use scatterhoard_ring::{ClusterMap, Member, MemberState, NodeId};
+use scatterhoard_ring::{ClusterMap, MapChange, Member, MemberState, NodeId};
 
 use crate::admin::context::AdminContext;
-use crate::admin::status;
+use crate::admin::{preview, status};
 use crate::clock::WallClock as _;
 use crate::control::controller_client::{self, LeaveMode};
 use crate::control::health;
@@ -31,6 +31,8 @@ pub(crate) async fn scale(
     let mut unfit: BTreeSet<_> = slow.map(|(node, _)| node).collect();
     unfit.extend(map.members.keys().copied().filter(|&node| !status::is_responsive(core, node)));
     let (active_count, surplus) = surplus_members(&map, &unfit, target);
+    let changes = surplus.iter().map(|it| MapChange::MarkLeaving { node: it.node }).collect();
+    let eviction = preview::eviction(core, changes).await.ok().flatten();
     if !is_dry_run {
         for (drained_count, member) in surplus.iter().enumerate() {
             let requested =
@@ -50,6 +52,7 @@ pub(crate) async fn scale(
         leaving: surplus.iter().map(|member| member.name.clone()).collect(),
         missing_count: target.saturating_sub(active_count),
         dry_run: is_dry_run,
+        eviction,
     })
 }
 

@@ -20,6 +20,7 @@ pub(crate) use self::completeness::{has_quorum, not_ready, too_few_members};
 use crate::admin::availability::Availability;
 use crate::admin::balance;
 use crate::admin::context::AdminContext;
+use crate::admin::database_usage;
 use crate::admin::hit_ratio;
 use crate::admin::links;
 use crate::admin::mode;
@@ -92,7 +93,7 @@ fn cluster_status(
         Some(described)
     };
     let failed = core.partitions.replicas.failed();
-    api::ClusterStatus {
+    let mut status = api::ClusterStatus {
         epoch: map.epoch.to_string(),
         version: crate::shared::VERSION.to_owned(),
         cluster_version: Some(versions::status(core, map)),
@@ -119,7 +120,10 @@ fn cluster_status(
         partitions: partitioning::ordered_ids(map).into_iter().filter_map(describe).collect(),
         failed_replicas_count: core.control.failed_replicas.count(),
         failed_replicas: failed.iter().map(|replica| failed_replica(core, replica)).collect(),
-    }
+        database_usage: database_usage::local(core, map),
+    };
+    database_usage::add_sizes(&mut status);
+    status
 }
 
 /// The state of the cluster in one sentence.
@@ -202,6 +206,9 @@ fn facts(
         time_ahead: risks::time_ahead(core),
         has_only_clock: crate::control::clock_step::has_only_clock(&core.control),
         missing_bytes: memory_missing(core),
+        protected_percent: (100 * core.partitions.memory.protected_bytes())
+            .checked_div(core.shared.settings.maxmemory())
+            .unwrap_or(0),
         slow_members: names(&|member| slow.get(&member.node).is_some_and(|&since| since <= now_ms)),
         leaving_members: names(&|member| member.state == MemberState::Leaving),
         not_ready,
@@ -287,8 +294,7 @@ pub(crate) fn memory_missing(core: &AdminContext) -> u64 {
         .load()
         .all_local()
         .filter_map(|partition| {
-            let nodes: Vec<_> = map.partitions.get(&partition.id)?.placement.nodes().collect();
-            memory::missing_bytes(&view, &map, &nodes, partition.store.lock().bytes())
+            memory::missing_bytes(&view, &map, partition.id, partition.store.lock().bytes())
         })
         .max();
     missing.unwrap_or(0)
@@ -302,11 +308,13 @@ pub(crate) enum PartitionReport {
     Copying { id: u16, copied_bytes: u64 },
     /// The folder with the files of all its partitions. Release 5078941 cannot read this.
     Folder { data_folder: api::DataFolder },
+    /// The member's evictions. Releases before cluster version 4 cannot read this.
+    Evictions { database_usage: Vec<api::DatabaseUsage> },
     /// The member leads it. `None` if the cluster map does not have it.
     Led(Option<Box<api::Partition>>),
 }
 
-/// The partitions that this node leads, those that it is copying, and its data folder.
+/// The partitions that this node leads, those that it is copying, its data folder, and its evictions.
 pub(crate) fn partition_reports(core: &AdminContext) -> Vec<PartitionReport> {
     let Some(map) = core.member_map() else { return Vec::new() };
     let routes = core.partitions.routing.load();
@@ -321,7 +329,11 @@ pub(crate) fn partition_reports(core: &AdminContext) -> Vec<PartitionReport> {
     let folder =
         persistence::own_folder(core).filter(|_| map.versions.allows(Feature::Persistence));
     let folder = folder.map(|data_folder| PartitionReport::Folder { data_folder });
-    led.map(PartitionReport::Led).chain(copies).chain(folder).collect()
+    let evictions = map
+        .versions
+        .allows(Feature::DatabaseSettings)
+        .then(|| PartitionReport::Evictions { database_usage: database_usage::local(core, &map) });
+    led.map(PartitionReport::Led).chain(copies).chain(folder).chain(evictions).collect()
 }
 
 fn partition(
@@ -377,7 +389,7 @@ fn partition(
         full_on: full_on.filter_map(|node| Some(map.members.get(&node)?.name.clone())).collect(),
         pending_full: local.is_some_and(|local| local.leads() && local.memory.is_pending_full()),
         kept_by_leaving: leaving_members(map, &partition.placement),
-        missing_bytes: bytes.and_then(|bytes| memory::missing_bytes(&view, map, &nodes, bytes)),
+        missing_bytes: bytes.and_then(|bytes| memory::missing_bytes(&view, map, id, bytes)),
         unknown: api::UnknownFields::new(),
     })
 }

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use scatterhoard_api::{DataFolder, Level};
 
+/// Part of `maxmemory` in protected databases that is worth a warning, as in the alert for it.
+const PROTECTED_PERCENT_MAX: u64 = 80;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Summary {
     pub(crate) level: Level,
@@ -49,6 +52,8 @@ pub(super) struct Facts {
     pub(super) has_only_clock: bool,
     /// Memory that one more node would need for a replica that fits on no node.
     pub(super) missing_bytes: u64,
+    /// The part of this node's `maxmemory` that protected databases take.
+    pub(super) protected_percent: u64,
     pub(super) slow_members: Vec<String>,
     pub(super) leaving_members: Vec<String>,
     pub(super) is_persistent: bool,
@@ -189,6 +194,23 @@ impl Facts {
         Some((text, "redis-cli -p PORT config set maxmemory BYTES"))
     }
 
+    fn lack_of_memory(&self) -> Option<(String, Option<&'static str>)> {
+        if self.missing_bytes > 0 {
+            let mib = self.missing_bytes.div_ceil(1 << 20);
+            let text = format!(
+                "All requests are served, but a replica has no room: one node needs {mib} MiB more memory."
+            );
+            return Some((text, Some("hoard node --join ADDRESS")));
+        }
+        if let percent @ PROTECTED_PERCENT_MAX.. = self.protected_percent {
+            let text = format!(
+                "All requests are served, but protected databases take {percent} % of this node's maxmemory. At 100 %, writes fail."
+            );
+            return Some((text, Some("redis-cli -p PORT config set maxmemory BYTES")));
+        }
+        None
+    }
+
     /// The reason why the failure of another node may cause problems, and a command if one helps.
     fn incomplete_cluster(&self) -> Option<(String, Option<&'static str>)> {
         if !self.failed_members.is_empty() {
@@ -215,12 +237,8 @@ impl Facts {
         if let Some(ahead) = self.time_ahead {
             return Some((self.wrong_time(ahead), None));
         }
-        if self.missing_bytes > 0 {
-            let mib = self.missing_bytes.div_ceil(1 << 20);
-            let text = format!(
-                "All requests are served, but a replica has no room: one node needs {mib} MiB more memory."
-            );
-            return Some((text, Some("hoard node --join ADDRESS")));
+        if let Some(problem) = self.lack_of_memory() {
+            return Some(problem);
         }
         if !self.leaving_members.is_empty() {
             let members = names(&self.leaving_members);

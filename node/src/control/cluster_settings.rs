@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use scatterhoard_ring::{ClusterMap, DatabaseChange, DatabaseSet, Feature, LostMajority};
 use tokio::time::Instant;
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::config::Config;
 use crate::control::context::ControlContext;
@@ -15,6 +15,9 @@ use crate::runtime_config::SettingError;
 
 /// Time for the controller to elect a leader and to decide.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Pause between the attempts to protect the databases of the flag.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A setting with its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +34,10 @@ pub(crate) enum SetError {
     NeedsUpgrade,
     #[error("the controller has not confirmed it; see `hoard recover`, and try again")]
     Unconfirmed,
+    #[error(
+        "it is stored, but a member does not respond, and may still evict these keys; try again"
+    )]
+    NotInForce,
 }
 
 impl ClusterSetting {
@@ -119,16 +126,37 @@ impl ClusterSetting {
         }
         let stored = metadata::request(core, &action, Instant::now() + TIMEOUT).await;
         stored.map_err(|_| SetError::Unconfirmed)?;
-        metadata::distribute_map(core).await;
-        Ok(())
+        let is_known_to_all = metadata::distribute_map(core).await;
+        let protects = matches!(self, Self::NoEvictionDatabases(it) if !it.is_empty());
+        if protects && !is_known_to_all { Err(SetError::NotInForce) } else { Ok(()) }
     }
 }
 
+/// Adds the databases of `--noeviction-databases` to those that the cluster protects, and checks the other flags.
+pub(super) async fn follow_flags(core: Arc<ControlContext>) {
+    check_flags(&core);
+    let wanted = core.shared.config.noeviction_databases;
+    let is_missing = |map: Arc<ClusterMap>| !wanted.without(map.databases.noeviction).is_empty();
+    while core.shared.cluster_map.newest().is_none_or(is_missing) {
+        let action = MetadataAction::ChangeDatabases(DatabaseChange::AddNoEviction(wanted));
+        if core.shared.allows(Feature::DatabaseSettings)
+            && metadata::request(&core, &action, Instant::now() + TIMEOUT).await.is_ok()
+        {
+            info!(databases = %wanted, "protected from eviction in the whole cluster");
+            metadata::distribute_map(&core).await;
+            break;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    *core.partitions.pending_protection.lock() = DatabaseSet::EMPTY;
+}
+
 /// Warns of the flags of this member that have no effect.
-pub(super) fn check_flags(core: &ControlContext) {
+fn check_flags(core: &ControlContext) {
     let current = ClusterSetting::current(core);
     for flag in ClusterSetting::of_flags(&core.shared.config) {
-        if !ClusterSetting::DEFAULTS.contains(&flag) && !current.contains(&flag) {
+        let is_added = matches!(flag, ClusterSetting::NoEvictionDatabases(_));
+        if !is_added && !ClusterSetting::DEFAULTS.contains(&flag) && !current.contains(&flag) {
             let (name, value) = (flag.name(), flag.value());
             warn!("--{name} applies only to a new cluster; send `CONFIG SET {name} {value}`");
         }

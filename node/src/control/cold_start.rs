@@ -155,7 +155,7 @@ impl<'a> Restart<'a> {
     async fn round(&self, has_waited: bool) -> Result<Round, StartError> {
         let core = self.core;
         let Some(map) = core.shared.cluster_map.newest() else { return Err(StartError::Stopped) };
-        membership::check_settings(core, &map.settings)?;
+        membership::check_settings(core, &map)?;
         if !map.persistence.is_on() {
             return self.join_without_persistence(&map).await;
         }

@@ -224,6 +224,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             slow_for_long: health::members_slow_for(core, health::RELIEVE_AFTER),
             failed_disks,
             free_bytes: memory::free_bytes_by_node(&view),
+            eviction_limits: memory::eviction_limits(&view),
             departing: core.leader_reports.departing(&map),
             silent,
             faltering: &unable - &lasting(&mut unseen.unable_since, &unable, replace_after(&map)),

@@ -446,7 +446,7 @@ pub(super) async fn join(
     match FetchMapRequest.call(&core.shared.peers, to, by).await {
         Ok(map) => {
             core.recovery.missing.record_member(first, &map);
-            check_settings(core, &map.settings)?;
+            check_settings(core, &map)?;
         }
         // If the map is of a later cluster version, the controller refuses this node, and says why.
         Err(CallError::Malformed(_)) => {}
@@ -479,11 +479,16 @@ pub(super) async fn join(
 
 /// Checks that this node can work with the settings of a cluster. Must precede the join request: a member that stops
 /// at once would get replicas, and count as a failed node.
-pub(super) fn check_settings(
-    core: &ControlContext,
-    settings: &ClusterSettings,
-) -> Result<(), StartError> {
-    let config = &core.shared.config;
+pub(super) fn check_settings(core: &ControlContext, map: &ClusterMap) -> Result<(), StartError> {
+    let (config, settings) = (&core.shared.config, &map.settings);
+    let version = Feature::DatabaseSettings.version();
+    if !config.noeviction_databases.is_empty() && map.versions.required < version {
+        return Err(StartError::Refused(format!(
+            "--noeviction-databases needs cluster version {version}, and this cluster has {}: start all nodes \
+             without it, run `hoard upgrade`, and then add it",
+            map.versions.required
+        )));
+    }
     if settings.value_bytes_max as usize > config.value_bytes_max.max(config.joined_value_bytes_max)
     {
         return Err(StartError::Refused(format!(

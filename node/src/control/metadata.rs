@@ -56,11 +56,10 @@ pub(crate) async fn create_database(
     }
 }
 
-/// Waits until all responsive members have the cluster map of this node.
-pub(crate) async fn distribute_map(core: &ControlContext) {
-    if let Some(map) = core.shared.cluster_map.newest() {
-        broadcast(core, &*map).await;
-    }
+/// Waits until all responsive members have the cluster map of this node. Returns true if every member has it.
+pub(crate) async fn distribute_map(core: &ControlContext) -> bool {
+    let Some(map) = core.shared.cluster_map.newest() else { return false };
+    broadcast(core, &*map).await.len() + 1 >= map.members.len()
 }
 
 /// Sends a request to all other responsive members. Returns the responses that arrive in time.

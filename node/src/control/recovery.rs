@@ -133,7 +133,7 @@ impl Recovery {
 
 /// Finds and recovers lost groups, until shutdown.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
-    super::cluster_settings::check_flags(&core);
+    core.shared.spawn(super::cluster_settings::follow_flags(Arc::clone(&core)));
     core.shared.spawn(voters::serve(Arc::clone(&core)));
     let mut leaderless = LeaderlessGroups::default();
     let mut last_collection: Option<Instant> = None;

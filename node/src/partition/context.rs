@@ -5,6 +5,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use scatterhoard_cluster::View;
 use scatterhoard_replication::MultiRaft;
+use scatterhoard_ring::{Database, DatabaseSet};
+use scatterhoard_store::Policy;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -34,6 +36,8 @@ pub(crate) struct PartitionContext {
     pub(crate) memory: Arc<NodeMemory>,
     /// Locked before any store.
     pub(super) evictor: Mutex<Evictor>,
+    /// The databases of `--noeviction-databases`, until the cluster protects them.
+    pub(crate) pending_protection: Mutex<DatabaseSet>,
     pub(crate) hit_ratios: HitRatios,
     /// Cancelled when the Raft groups of this node are closed permanently: no replica is opened or created
     /// any more.
@@ -53,6 +57,7 @@ impl PartitionContext {
         Self {
             memory: Arc::new(NodeMemory::new(Arc::clone(&shared.settings))),
             pubsub: Arc::new(PubSub::new(Arc::clone(&shared))),
+            pending_protection: Mutex::new(shared.config.noeviction_databases),
             shared,
             groups,
             replicas: Replicas::default(),
@@ -66,6 +71,17 @@ impl PartitionContext {
             new_listener,
             slots_listener,
         }
+    }
+
+    /// The policy by which this node evicts the keys of a database.
+    pub(crate) fn policy_of(&self, database: Database) -> Policy {
+        // Read first: it is cleared after the map has changed.
+        let pending = *self.pending_protection.lock();
+        let is_protected = self.shared.cluster_map.newest().is_some_and(|map| {
+            let all = map.databases.noeviction.union(pending);
+            map.any_key_number(database).is_some_and(|number| all.contains(number))
+        });
+        if is_protected { Policy::NoEviction } else { self.shared.settings.policy() }
     }
 
     /// Passes the settings that `CONFIG SET` changes to the Raft groups and their files.

@@ -6,6 +6,8 @@
 //! Each leader turns its demands into slices ([`decision`]). Fast writes use up a demand before a timer could renew it, so
 //! writers also run the rounds that are due.
 //!
+//! A protected database has the policy `noeviction`, so its samples are empty, and no demand makes it evict.
+//!
 //! Two rules keep the memory bounded. A partition that has cold keys but evicts none is left out of the next
 //! thresholds, so that the others free the memory. And while writes are faster than the evictions in other
 //! partitions, the growing partitions delay them.

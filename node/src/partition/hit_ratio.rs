@@ -68,7 +68,8 @@ pub(crate) fn update(core: &PartitionContext, map: &ClusterMap) {
     let limit = limit.filter(|&(bytes, policy)| bytes > 0 && policy != Policy::NoEviction);
     let (mut reads, mut led) = (ReadCounts::default(), Vec::new());
     for partition in core.routing.load().all_local() {
-        let policy = limit.filter(|_| partition.leads()).map(|(_, policy)| policy);
+        let is_sampled = partition.leads() && !map.is_protected(partition.id.database());
+        let policy = limit.filter(|_| is_sampled).map(|(_, policy)| policy);
         let mut store = partition.store.lock();
         let ReadCounts { hits, misses } = store.stop_sampling();
         reads = ReadCounts { hits: reads.hits + hits, misses: reads.misses + misses };
@@ -80,7 +81,12 @@ pub(crate) fn update(core: &PartitionContext, map: &ClusterMap) {
     let slots: Vec<_> = led.iter().map(|it| (it.id.database(), it.slots)).collect();
     let memory = limit.map(|(limit_bytes, policy)| {
         let bytes = led_bytes(core, map, &led, policy);
-        (bytes.capacity(core.memory.used_bytes(), limit_bytes), bytes.fixed)
+        // Protected databases do not grow with the memory, so the share of the led partitions in them is fixed, too.
+        let protected_bytes = core.memory.protected_bytes();
+        let used_bytes = core.memory.used_bytes().saturating_sub(protected_bytes);
+        let [all, evictable] = [limit_bytes, limit_bytes.saturating_sub(protected_bytes)]
+            .map(|it| bytes.capacity(used_bytes, it));
+        (all, bytes.fixed + (all - evictable))
     });
 
     let mut observed = observed.lock();

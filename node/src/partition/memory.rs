@@ -7,11 +7,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use scatterhoard_cluster::{MemoryAdvert, View};
 use scatterhoard_replication::MemoryPressure;
-use scatterhoard_ring::{ClusterMap, MemberState, NodeId};
+use scatterhoard_ring::{ClusterMap, MemberState, NodeId, PartitionId};
 use scatterhoard_store::{PENDING_BUCKET_BYTES_MAX, Policy, Store};
 use tokio::sync::Notify;
 
@@ -29,6 +29,8 @@ const LIMIT_BYTES_MIN: u64 = 64;
 pub(crate) struct NodeMemory {
     settings: Arc<RuntimeConfig>,
     used_bytes: AtomicU64,
+    /// The part of `used_bytes` in protected databases.
+    protected_bytes: AtomicU64,
     /// Pending writes to databases. Not part of `used_bytes`.
     pending_bytes: AtomicU64,
     /// Keys that a volatile policy may evict.
@@ -49,6 +51,14 @@ pub(crate) fn free_bytes_by_node(view: &View) -> BTreeMap<NodeId, u64> {
     limited.map(|(&node, live)| (node, free(live.meta.memory))).collect()
 }
 
+/// `maxmemory` of the members that evict keys to make room for a replica.
+pub(crate) fn eviction_limits(view: &View) -> BTreeMap<NodeId, u64> {
+    let all = view.alive.iter().map(|(&node, live)| (node, live.meta.memory));
+    all.filter(|(_, it)| it.limit_bytes > 0 && it.evicts)
+        .map(|(node, it)| (node, it.limit_bytes))
+        .collect()
+}
+
 /// Returns true if a node rejects writes that need memory.
 pub(crate) fn is_full(view: &View, node: NodeId) -> bool {
     let memory = view.alive.get(&node).map(|live| live.meta.memory).unwrap_or_default();
@@ -56,23 +66,27 @@ pub(crate) fn is_full(view: &View, node: NodeId) -> bool {
 }
 
 /// Bytes that are missing for one more replica of a partition of this size, on the member with the most free
-/// memory. `nodes` have a replica already. `None` if the partition has all its replicas, or there is room.
+/// memory. `None` if the partition has all its replicas, or there is room.
 /// Replicas on leaving members do not count, because they have to be replaced.
 pub(crate) fn missing_bytes(
     view: &View,
     map: &ClusterMap,
-    nodes: &[NodeId],
+    id: PartitionId,
     bytes: u64,
 ) -> Option<u64> {
     let active = map.members.values().filter(|member| member.state == MemberState::Active);
     let active: Vec<_> = active.map(|member| member.node).collect();
-    let nodes: Vec<_> = nodes.iter().filter(|node| active.contains(node)).collect();
+    let nodes: Vec<_> =
+        map.partitions.get(&id)?.placement.nodes().filter(|node| active.contains(node)).collect();
     if nodes.len() >= usize::from(map.settings.replicas).min(active.len()) {
         return None;
     }
     let others =
         active.iter().filter(|node| !nodes.contains(node) && view.alive.contains_key(node));
-    let free_bytes = free_bytes_by_node(view);
+    let mut free_bytes = free_bytes_by_node(view);
+    if map.is_protected(id.database()) {
+        free_bytes.extend(eviction_limits(view));
+    }
     let free_bytes_max =
         others.map(|node| free_bytes.get(node).copied().unwrap_or(u64::MAX)).max()?;
     bytes.checked_sub(free_bytes_max).filter(|&missing| missing > 0)
@@ -81,7 +95,9 @@ pub(crate) fn missing_bytes(
 /// Memory use of one replica. It is subtracted from the total on drop.
 pub(crate) struct ReplicaMemory {
     memory: Arc<NodeMemory>,
+    is_protected: AtomicBool,
     used_bytes: AtomicU64,
+    protected_bytes: AtomicU64,
     pending_bytes: AtomicU64,
     volatile_count: AtomicU64,
     reclaiming_count: AtomicU64,
@@ -92,6 +108,7 @@ impl NodeMemory {
         Self {
             settings,
             used_bytes: AtomicU64::new(0),
+            protected_bytes: AtomicU64::new(0),
             pending_bytes: AtomicU64::new(0),
             volatile_count: AtomicU64::new(0),
             reclaiming_count: AtomicU64::new(0),
@@ -119,6 +136,11 @@ impl NodeMemory {
         self.used_bytes.load(Ordering::Relaxed)
     }
 
+    /// The part of [`Self::used_bytes`] in protected databases.
+    pub(crate) fn protected_bytes(&self) -> u64 {
+        self.protected_bytes.load(Ordering::Relaxed)
+    }
+
     /// Bytes of pending writes to databases of all replicas here.
     pub(crate) fn pending_bytes(&self) -> u64 {
         self.pending_bytes.load(Ordering::Relaxed)
@@ -128,7 +150,9 @@ impl NodeMemory {
     pub(crate) fn add_replica(self: &Arc<Self>) -> ReplicaMemory {
         ReplicaMemory {
             memory: Arc::clone(self),
+            is_protected: AtomicBool::new(false),
             used_bytes: AtomicU64::new(0),
+            protected_bytes: AtomicU64::new(0),
             pending_bytes: AtomicU64::new(0),
             volatile_count: AtomicU64::new(0),
             reclaiming_count: AtomicU64::new(0),
@@ -169,10 +193,16 @@ impl NodeMemory {
         }
     }
 
-    /// Returns true if the policy allows the eviction of some key on this node.
+    /// Returns true if the protected databases alone exceed the limit.
+    pub(crate) fn is_full_of_protected_keys(&self) -> bool {
+        (1..self.protected_bytes()).contains(&self.settings.maxmemory())
+    }
+
+    /// Returns true if evictions can make room on this node.
     pub(crate) fn can_evict(&self) -> bool {
         let policy = self.settings.policy();
         policy != Policy::NoEviction
+            && !self.is_full_of_protected_keys()
             && (!policy.is_volatile() || self.volatile_count.load(Ordering::Relaxed) > 0)
     }
 }
@@ -190,7 +220,15 @@ impl ReplicaMemory {
             &self.memory.pending_bytes,
             usage.pending_bytes as u64,
         );
-        update_with_total(&self.volatile_count, &self.memory.volatile_count, volatile_count as u64);
+        if self.is_protected.load(Ordering::Relaxed) {
+            update_with_total(&self.protected_bytes, &self.memory.protected_bytes, used_bytes);
+        } else {
+            update_with_total(
+                &self.volatile_count,
+                &self.memory.volatile_count,
+                volatile_count as u64,
+            );
+        }
         let is_reclaiming = u64::from(store.may_reclaim());
         update_with_total(&self.reclaiming_count, &self.memory.reclaiming_count, is_reclaiming);
         self.memory.check_limit();
@@ -201,6 +239,15 @@ impl ReplicaMemory {
     pub(crate) fn follow_policy(&self, store: &mut Store) {
         store.follow_policy(self.settings().policy());
         self.update(store);
+    }
+
+    /// As [`Self::follow_policy`], and records if the database is protected from eviction.
+    pub(crate) fn follow_protection(&self, store: &mut Store, is_protected: bool) {
+        if self.is_protected.swap(is_protected, Ordering::Relaxed) != is_protected {
+            update_with_total(&self.protected_bytes, &self.memory.protected_bytes, 0);
+            update_with_total(&self.volatile_count, &self.memory.volatile_count, 0);
+        }
+        self.follow_policy(store);
     }
 
     /// The settings of the node.
@@ -226,7 +273,8 @@ impl ReplicaMemory {
             return MemoryPressure { excess_bytes: 0, is_full: self.memory.is_full() };
         }
         let own = self.used_bytes.load(Ordering::Relaxed);
-        let excess = u128::from(used - limit) * u128::from(own) / u128::from(used);
+        let evictable = used.saturating_sub(self.memory.protected_bytes()).max(own).max(1);
+        let excess = u128::from(used - limit) * u128::from(own) / u128::from(evictable);
         MemoryPressure {
             excess_bytes: u64::try_from(excess).unwrap_or(u64::MAX).max(1),
             is_full: self.memory.is_full(),
@@ -237,6 +285,7 @@ impl ReplicaMemory {
 impl Drop for ReplicaMemory {
     fn drop(&mut self) {
         update_with_total(&self.used_bytes, &self.memory.used_bytes, 0);
+        update_with_total(&self.protected_bytes, &self.memory.protected_bytes, 0);
         update_with_total(&self.pending_bytes, &self.memory.pending_bytes, 0);
         update_with_total(&self.volatile_count, &self.memory.volatile_count, 0);
         update_with_total(&self.reclaiming_count, &self.memory.reclaiming_count, 0);

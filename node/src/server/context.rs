@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::admin::cluster_view::endpoint_of;
 use crate::admin::context::AdminContext;
+use crate::admin::info::Viewer;
 use crate::admin::readiness;
 use crate::control::context::ControlContext;
 use crate::control::metadata;
@@ -34,7 +35,7 @@ use crate::shared::Shared;
 
 /// Serves a command about the node inside a job. Returns false if it is not allowed there.
 pub(crate) type NodeCommands =
-    fn(&ServerContext, Origin, &ServerCommand<'_>, &mut Encoder<'_>) -> bool;
+    fn(&ServerContext, Viewer, &ServerCommand<'_>, &mut Encoder<'_>) -> bool;
 
 /// State of the server layer.
 pub(crate) struct ServerContext {

@@ -115,6 +115,16 @@ groups:
             At 100 %, writes fail, because the policy is noeviction. It has {{ $value | humanize1024 }}B of keys and
             values. Add a node, or raise maxmemory.
 
+      - alert: HoardProtectedDataNearlyFull
+        expr: hoard_memory_protected_bytes > 0.8 * hoard_memory_max_bytes and hoard_memory_max_bytes > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Protected databases take more than 80 % of the memory of {{ $labels.instance }}'
+          description: >-
+            They are never evicted, so the cache shrinks, and at 100 % writes fail. Check the workers of the queues, or
+            raise maxmemory. For the sizes, run: hoard status --http {{ $labels.instance }}
+
       - alert: HoardDiskNearlyFull
         expr: hoard_disk_free_bytes < 0.15 * hoard_disk_size_bytes or hoard_disk_full == 1
         for: 5m

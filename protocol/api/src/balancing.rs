@@ -102,6 +102,33 @@ pub struct Preview {
     pub transfer_rate: u64,
     /// Time that the member with the most to send needs at this rate. Null without a limit.
     pub seconds_min: Option<u64>,
+    /// The keys that full members will evict for their new replicas. Missing if none are expected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "Eviction"))]
+    pub eviction: Option<Eviction>,
+}
+
+/// An estimate of evictions.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
+pub struct Eviction {
+    /// Number of evicted keys.
+    pub keys: u64,
+    /// Memory of one copy of them.
+    pub bytes: u64,
+    /// Number of keys in all databases now.
+    pub keys_before: u64,
+}
+
+impl std::fmt::Display for Eviction {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { keys, bytes, keys_before } = self;
+        let mib = *bytes as f64 / f64::from(1 << 20);
+        write!(
+            f,
+            "about {keys} of {keys_before} keys ({mib:.1} MiB) will be evicted, because the nodes that get replicas lack the memory"
+        )
+    }
 }
 
 /// A number before and after the steps of a preview.

@@ -19,8 +19,8 @@ mod status;
 
 pub use backup::{BackupPartition, BackupPlan, ESTIMATED_BYTES_HEADER};
 pub use balancing::{
-    Change, MemberPreview, Partitioning, Preview, Reshape, Ring, RingMember, RingPartition, Step,
-    StepKind, Transfer,
+    Change, Eviction, MemberPreview, Partitioning, Preview, Reshape, Ring, RingMember,
+    RingPartition, Step, StepKind, Transfer,
 };
 pub use hit_ratio::{HitRatioEstimate, HitRatioPoint};
 pub use keys::{
@@ -33,8 +33,9 @@ pub use reports::{
     SlowCommand, Statistics,
 };
 pub use status::{
-    ClusterStatus, Controller, FailedReplica, LaggingFollower, Level, LostGroup, Member,
-    MemberState, Partition, ReplicaCopy, Replication, Scaling, Status, Summary, VersionStatus,
+    ClusterStatus, Controller, DatabaseUsage, FailedReplica, LaggingFollower, Level, LostGroup,
+    Member, MemberState, Partition, ReplicaCopy, Replication, Scaling, Status, Summary,
+    VersionStatus,
 };
 
 /// The fields that a member of a later release has added to an object. The node that answers passes them on.

@@ -4,7 +4,8 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{
-    DataFolder, HitRatioEstimate, Partitioning, PersistenceStatus, Transfer, UnknownFields,
+    DataFolder, Eviction, HitRatioEstimate, Partitioning, PersistenceStatus, Transfer,
+    UnknownFields,
 };
 
 /// Status of the cluster, as one node sees it.
@@ -108,10 +109,31 @@ pub struct ClusterStatus {
     pub partitioning: Option<Partitioning>,
     /// The partitions of all databases: those of the sharded one in the order of their slots, then the others.
     pub partitions: Vec<Partition>,
+    /// The size and the evictions of each database. Missing in release 0.1.2 and earlier ones.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub database_usage: Vec<DatabaseUsage>,
     /// Number of replicas on this node that have failed since its start.
     pub failed_replicas_count: u64,
     /// The failed replicas that this node still has.
     pub failed_replicas: Vec<FailedReplica>,
+}
+
+/// The size and the evictions of a database.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
+pub struct DatabaseUsage {
+    /// Its number on the any-key port. Null if only the cluster port has it.
+    pub number: Option<u8>,
+    /// True if it is spread over all nodes.
+    pub sharded: bool,
+    /// True if its keys are never evicted.
+    pub protected: bool,
+    /// Null if that of a partition is unknown.
+    pub keys: Option<usize>,
+    /// Memory of one copy. Null if that of a partition is unknown.
+    pub bytes: Option<u64>,
+    /// Keys that the node has evicted as a leader since its start; with `?cluster`, all members that answer.
+    pub evicted_keys: u64,
 }
 
 /// The number of replicas, and the progress of its change.
@@ -407,4 +429,8 @@ pub struct Scaling {
     pub missing_count: usize,
     /// True if nothing was changed.
     pub dry_run: bool,
+    /// The keys that full members will evict for their new replicas. Missing if none are expected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "Eviction"))]
+    pub eviction: Option<Eviction>,
 }

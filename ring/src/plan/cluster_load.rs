@@ -115,7 +115,7 @@ impl<'a> ClusterLoad<'a> {
         self.candidates.contains(&node)
             && !is_unreachable
             && !self.observed.failed_disks.contains(&node)
-            && self.has_memory(node, bytes)
+            && self.has_memory(group, node, bytes)
     }
 
     /// Returns true if the leader of a partition could not send a copy to the node.
@@ -131,8 +131,17 @@ impl<'a> ClusterLoad<'a> {
                 .any(|&(from, to)| to == node && Some(from) == sender())
     }
 
-    pub(super) fn has_memory(&self, node: NodeId, bytes: u64) -> bool {
-        self.free_bytes.get(&node).is_none_or(|&free_bytes| free_bytes >= bytes)
+    /// Returns true if the node has room for this much of a group, if necessary after evictions.
+    pub(super) fn has_memory(&self, group: GroupId, node: NodeId, bytes: u64) -> bool {
+        let is_protected = |group| matches!(group, GroupId::Partition(id) if self.cluster_map.is_protected(id.database()));
+        let Some(&limit) = self.observed.eviction_limits.get(&node).filter(|_| is_protected(group))
+        else {
+            return self.free_bytes.get(&node).is_none_or(|&free_bytes| free_bytes >= bytes);
+        };
+        let placed = self.cluster_map.replicas_on(node).map(|(it, ..)| it);
+        let reports =
+            placed.filter(|&it| it != group && is_protected(it)).filter_map(|it| self.report(it));
+        reports.map(|it| it.bytes).fold(bytes, u64::saturating_add) <= limit
     }
 
     pub(super) fn is_auto(&self) -> bool {

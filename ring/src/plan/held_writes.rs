@@ -51,7 +51,8 @@ fn voters_count(load: &ClusterLoad<'_>, group: GroupId) -> usize {
 /// Includes the members that have no replica yet because they are just joining.
 fn wanted_count(load: &ClusterLoad<'_>, group: GroupId) -> usize {
     let bytes = load.report(group).map_or(0, |it| it.bytes);
-    let has_room = |node| placed(load, group).any(|it| it == node) || load.has_memory(node, bytes);
+    let has_room =
+        |node| placed(load, group).any(|it| it == node) || load.has_memory(group, node, bytes);
     let members = load.cluster_map.members.keys();
     let count = members.filter(|&&it| is_able(load, it) && has_room(it)).count();
     // These keep their places until they are removed.

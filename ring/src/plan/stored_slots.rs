@@ -250,7 +250,8 @@ impl<'a> Search<'a> {
             let largest = movables.next_back()?;
             let bytes = load.report(largest.part.group()).map_or(0, |it| it.bytes);
             let bytes = bytes as f64 * slots as f64 / largest.slots as f64;
-            load.has_memory(self.node(target), bytes as u64).then_some((largest.part, slots))
+            load.has_memory(largest.part.group(), self.node(target), bytes as u64)
+                .then_some((largest.part, slots))
         })?;
         if !load.is_settled(part.group(), part.placement) {
             return Some(Outcome::Moving);

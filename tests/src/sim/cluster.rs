@@ -314,6 +314,12 @@ impl Cluster {
         self.run(MONITOR_HOST, async move { status::drain(ip, &name).await })
     }
 
+    /// The response of a node to an HTTP request, with its head.
+    pub fn http(&mut self, node: usize, method: &'static str, path: &str) -> String {
+        let (ip, path) = (self.host(node).ip, path.to_owned());
+        self.run(MONITOR_HOST, async move { status::response(ip, method, &path).await })
+    }
+
     /// Adds a node with the addresses of all existing ones, and returns its number.
     pub fn join(&mut self) -> usize {
         self.join_as(None)

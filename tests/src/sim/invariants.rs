@@ -247,7 +247,7 @@ impl Observer for Invariants {
         match event {
             TraceEvent::Acknowledged { .. } => state.acknowledged_by = Some(host),
             TraceEvent::TransfersLeadership { .. } => state.handed_over_by = Some(host),
-            TraceEvent::Evicted { key, .. } => {
+            TraceEvent::Evicted { key } => {
                 state.evictions.entry(key.to_vec()).or_default().push(elapsed())
             }
             _ => {}

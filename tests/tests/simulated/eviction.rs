@@ -11,10 +11,15 @@ use scatterhoard_tests::sim::{Cluster, Connection};
 use super::databases::{connect, leader_of, send};
 
 const SECOND: Duration = Duration::from_secs(1);
-const LIMIT_BYTES: u64 = 4 << 20;
+pub(super) const LIMIT_BYTES: u64 = 4 << 20;
 
 /// Writes keys with a TTL and values of this length.
-fn write(cluster: &mut Cluster, connection: &Connection, keys: Range<usize>, value_bytes: usize) {
+pub(super) fn write(
+    cluster: &mut Cluster,
+    connection: &Connection,
+    keys: Range<usize>,
+    value_bytes: usize,
+) {
     let value = "v".repeat(value_bytes);
     let set = |key| format!("SET key:{key} {value} EX 1000");
     let replies = cluster.send_command_per_key(connection, keys, set);
@@ -22,22 +27,22 @@ fn write(cluster: &mut Cluster, connection: &Connection, keys: Range<usize>, val
 }
 
 /// Writes keys of about 1 KiB, at 1 MiB per second.
-fn write_slowly(cluster: &mut Cluster, connection: &Connection, keys: Range<usize>) {
+pub(super) fn write_slowly(cluster: &mut Cluster, connection: &Connection, keys: Range<usize>) {
     for first in keys.clone().step_by(50) {
         write(cluster, connection, first..keys.end.min(first + 50), 950);
         cluster.wait(SECOND / 20);
     }
 }
 
-fn keys_count(cluster: &mut Cluster, connection: &Connection) -> usize {
+pub(super) fn keys_count(cluster: &mut Cluster, connection: &Connection) -> usize {
     cluster.send_command(connection, "DBSIZE").parse().expect("a number")
 }
 
-fn used_bytes(cluster: &mut Cluster, node: usize) -> u64 {
+pub(super) fn used_bytes(cluster: &mut Cluster, node: usize) -> u64 {
     cluster.metric(node, "hoard_memory_used_bytes")
 }
 
-fn wait_below_limit(cluster: &mut Cluster) {
+pub(super) fn wait_below_limit(cluster: &mut Cluster) {
     cluster.wait_until("all nodes are below the limit", |cluster| {
         (1..=cluster.nodes_count()).all(|node| used_bytes(cluster, node) <= LIMIT_BYTES)
     });

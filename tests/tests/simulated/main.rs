@@ -29,6 +29,7 @@ mod persistence;
 mod pipelines;
 #[cfg(feature = "full")]
 mod pods;
+mod protected_databases;
 mod pubsub;
 mod random;
 mod recovery;

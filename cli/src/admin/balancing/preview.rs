@@ -42,6 +42,7 @@ pub(super) fn totals(preview: &Preview) -> String {
             None => format!("to copy: {size}, without a limit on the rate\n"),
         };
     }
+    text.extend(preview.eviction.as_ref().map(|it| format!("warning: {it}\n")));
     if !preview.complete {
         text += "more steps follow than a preview can show\n";
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hyper::{Response, StatusCode};
-use scatterhoard_ring::{ClusterMap, Feature, PartitionCount};
+use scatterhoard_ring::{ClusterMap, Feature, MapChange, PartitionCount};
 
 use super::settings::{self, Failure, error_response, known_map};
 use super::{Body, json_response, query_value};
@@ -15,17 +15,18 @@ use crate::partition::long_work::off_loop;
 
 /// `POST /api/partitions`.
 pub(super) async fn set_count(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
-    let set = request_count(core, query).await;
-    settings::response(set.map(|count| format!("the number of partitions is set to {count}")))
+    settings::response(request_count(core, query).await)
 }
 
 /// `GET /api/rebalance`.
 pub(super) async fn preview(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
     let computed = async {
         let (assumed, map) = (count_parameter(query, "partitions")?, known_map(core)?);
-        if let Some(count) = assumed.filter(|&count| count != map.partitioning.count) {
+        let assumed = assumed.filter(|&count| count != map.partitioning.count);
+        if let Some(count) = assumed {
             check_count(&map, count)?;
         }
+        let assumed = Vec::from_iter(assumed.map(|count| MapChange::SetPartitionCount { count }));
         preview::compute(core, assumed).await.map_err(|reason| (StatusCode::CONFLICT, reason))
     };
     computed.await.map_or_else(error_response, |preview| json_response(&preview))
@@ -45,15 +46,17 @@ pub(super) async fn ring(core: &AdminContext) -> Response<Body> {
     json_response(&computed.await)
 }
 
-async fn request_count(core: &Arc<AdminContext>, query: &str) -> Result<PartitionCount, Failure> {
+async fn request_count(core: &Arc<AdminContext>, query: &str) -> Result<String, Failure> {
     let missing = || (StatusCode::BAD_REQUEST, "missing parameter: ?count=auto or ?count=N".into());
     let count = count_parameter(query, "count")?.ok_or_else(missing)?;
     let map = settings::current_map(core).await?;
+    let mut text = format!("the number of partitions is set to {count}");
     if map.partitioning.count != count {
         check_count(&map, count)?;
+        text += &preview::eviction_warning(core, MapChange::SetPartitionCount { count }).await;
         settings::change(core, &MetadataAction::SetPartitionCount(count)).await?;
     }
-    Ok(count)
+    Ok(text)
 }
 
 fn count_parameter(query: &str, name: &str) -> Result<Option<PartitionCount>, Failure> {

@@ -4,14 +4,14 @@ use scatterhoard_ring::GroupId;
 
 use super::Lines;
 use crate::admin::context::AdminContext;
+use crate::admin::info::Viewer;
 use crate::admin::persistence::{has_failed, lag, loaded_bytes};
 use crate::admin::startup;
 use crate::clock::WallClock as _;
-use crate::origin::Origin;
 use crate::partition::persistence;
 use crate::storage::status::LoadProgress;
 
-pub(super) fn write(core: &AdminContext, _: Origin, lines: &mut Lines) {
+pub(super) fn write(core: &AdminContext, _: Viewer, lines: &mut Lines) {
     let status = persistence::status(&core.partitions);
     let (is_on, has_log) = (status.persistence.is_on(), status.persistence.mode.has_log());
     let files = || status.replicas.iter().filter(|it| it.0 != GroupId::Controller).map(|it| &it.1);

@@ -159,7 +159,7 @@ impl Partition {
             return Vec::new();
         }
         let (database, now) = (self.id.database(), Instant::now());
-        let policy = core.shared.settings.policy();
+        let policy = core.policy_of(database);
         let has_demands = core.shared.allows(Feature::NodeEviction);
         let mut by_node = self.demands.by_node.lock();
         by_node.retain(|_, (at, _)| now - *at < DEMAND_TIMEOUT);
@@ -177,7 +177,7 @@ impl Partition {
             *self.demands.order.lock() = None;
         }
         for Victim { key, .. } in &victims {
-            failpoints::emit(|| TraceEvent::Evicted { database, key });
+            failpoints::emit(|| TraceEvent::Evicted { key });
         }
         core.shared.stats.evicted(database, victims.len() as u64);
         victims
@@ -235,6 +235,9 @@ pub(crate) fn handle_request(
 
 /// A recent sample of the local replica.
 pub(super) fn sample(core: &PartitionContext, partition: &Partition, policy: Policy) -> Sample {
+    if core.policy_of(partition.id.database()) == Policy::NoEviction {
+        return Sample::default();
+    }
     let now = Instant::now();
     let time = partition.time(now).max(core.shared.wall.now());
     let store = partition.store.lock();

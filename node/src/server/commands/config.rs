@@ -140,6 +140,10 @@ impl ConnectionState {
                 if self.core.shared.config.data_dir.is_none() {
                     settings.retain(|(name, _)| !["appendfsync", "dir"].contains(name));
                 }
+                if let Some((_, value)) = settings.iter_mut().find(|it| it.0 == "maxmemory-policy")
+                {
+                    *value = self.core.shared.reported_policy(self.database).to_string();
+                }
                 reply.map(settings.len());
                 reply.bulks(settings.iter().flat_map(|(name, value)| [*name, value]));
             }

@@ -99,7 +99,8 @@ impl ConnectionState {
             let is_master = roles::is_master(&self.core.admin, self.origin);
             self.client.update_details(|details| details.saw_master = Some(is_master));
         }
-        let text = info::text(&self.core.admin, self.origin, sections);
+        let viewer = info::Viewer { origin: self.origin, database: self.database };
+        let text = info::text(&self.core.admin, viewer, sections);
         let text = saves::amend_info(&self.core, text);
         if !info::has_keyspace(sections) {
             return text;
@@ -112,7 +113,7 @@ impl ConnectionState {
 /// Serves a command about the node inside a script or a transaction. Returns false if it is not allowed there.
 pub(crate) fn serve_at_once(
     core: &ServerContext,
-    origin: Origin,
+    viewer: info::Viewer,
     command: &ServerCommand<'_>,
     reply: &mut Encoder<'_>,
 ) -> bool {
@@ -123,7 +124,7 @@ pub(crate) fn serve_at_once(
             disk_wait::put_reply(core, *wait, disk_wait::DiskCounts::default(), reply)
         }
         ServerCommand::Info { sections } => {
-            reply.verbatim(&saves::amend_info(core, info::text(&core.admin, origin, sections)))
+            reply.verbatim(&saves::amend_info(core, info::text(&core.admin, viewer, sections)))
         }
         ServerCommand::Command(query) => write_query(reply, query),
         ServerCommand::Help(topic) => write_help(reply, topic),

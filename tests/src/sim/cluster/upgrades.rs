@@ -26,13 +26,18 @@ impl Cluster {
 
     /// Changes the settings of a node, as an edit of its redis.conf does, and restarts it.
     pub fn restart_with_file(&mut self, node: usize, edit: impl FnOnce(&mut Config)) {
-        self.host(node).configure(|config| {
+        self.restart_with(node, |config| {
             config.replaces_redis = true;
             edit(config);
         });
+        self.wait_stable();
+    }
+
+    /// Kills a node, and starts it with other settings.
+    pub fn restart_with(&mut self, node: usize, edit: impl FnOnce(&mut Config)) {
+        self.host(node).configure(edit);
         self.kill(node);
         self.restart(node);
-        self.wait_stable();
     }
 
     /// Installs the latest release on all nodes, also on later ones. The cluster is upgraded when each has been restarted.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use scatterhoard_node::settings::Config;
-use scatterhoard_node::{AnyKeyOrder, Roles, Sharding};
+use scatterhoard_node::{AnyKeyOrder, DatabaseSet, Roles, Sharding};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Snapshot};
 use scatterhoard_ring::{ClusterVersion, Feature};
@@ -184,8 +184,13 @@ fn draw_config(settings: &mut Settings, nodes_count: usize, load: Load) -> Confi
     let partitions = [(Config::PARTITIONS_AUTO, 2), (1, 1), (2, 1), (3, 1)];
     let orders = [(AnyKeyOrder::Partition, 2), (AnyKeyOrder::Strict, 1)];
     let events = if settings.one_in("notifications", 6) { "KEA" } else { "" };
+    let version = ClusterVersion::new(settings.draw("version", &versions));
+    // Transactions, moved keys and the clients of outages use the databases 1 and 2.
+    let is_supported = |last| last == 0 || Feature::DatabaseSettings.version() <= version;
+    let last_protected = settings.draw_valid("protected", &[(0, 1), (1, 1), (2, 1)], is_supported);
     Config {
         replicas,
+        noeviction_databases: DatabaseSet::new(1..=last_protected).expect("these are databases"),
         replicas_min: settings.draw_valid("min-replicas", &[(1, 1), (2, 1)], is_reached),
         partitions: settings.draw("partitions", &partitions),
         // The flag `--standalone` also exchanges the numbers of the two Redis ports.
@@ -194,7 +199,7 @@ fn draw_config(settings: &mut Settings, nodes_count: usize, load: Load) -> Confi
             false => Sharding::Sharded,
         },
         fsync: settings.draw("fsync", &modes),
-        cluster_version_max: ClusterVersion::new(settings.draw("version", &versions)),
+        cluster_version_max: version,
         any_key_order: settings.draw("order", &orders),
         roles: settings.draw("roles", &[(Roles::AllMasters, 2), (Roles::OneMaster, 1)]),
         exclusive_name: settings.one_in("exclusive-names", 4),

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use scatterhoard_check::history::{Action, Operation, Outcome};
+use scatterhoard_node::DatabaseSet;
 
 use super::RandomRun;
 
@@ -30,6 +31,8 @@ impl Flush {
 pub(super) struct Removals {
     /// The times at which a leader has selected each key. Empty unless the policy may evict keys without a deadline.
     evictions: BTreeMap<Vec<u8>, Vec<Duration>>,
+    /// The databases in which no eviction excuses a loss.
+    protected: DatabaseSet,
     /// The command, and when it was first sent.
     flush: Option<(Flush, Duration)>,
 }
@@ -40,7 +43,11 @@ impl RandomRun {
         let evictions = workloads.load.evicts_all().then(|| self.cluster.evictions());
         let first = self.cluster.history().into_iter().find(is_flush);
         let flush = workloads.flush.zip(first.map(|it| Duration::from_nanos(it.invoked)));
-        Removals { evictions: evictions.unwrap_or_default(), flush }
+        Removals {
+            evictions: evictions.unwrap_or_default(),
+            protected: self.plan.config.noeviction_databases,
+            flush,
+        }
     }
 }
 
@@ -48,7 +55,12 @@ impl Removals {
     /// The earliest time at which a key without a deadline may have been removed.
     pub(super) fn first(&self, database: u8, key: &str) -> Option<Duration> {
         let flush = self.flush.filter(|(flush, _)| *flush == Flush::All || database == 0);
-        let evictions = self.evictions.get(key.as_bytes()).into_iter().flatten();
+        let evictions = self
+            .evictions
+            .get(key.as_bytes())
+            .filter(|_| !self.protected.contains(database))
+            .into_iter()
+            .flatten();
         evictions.copied().chain(flush.map(|(_, at)| at)).min()
     }
 

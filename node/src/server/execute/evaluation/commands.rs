@@ -93,7 +93,11 @@ impl Evaluator<'_> {
     }
 
     fn serve_node(&self, command: &ServerCommand<'_>, out: &mut Encoder<'_>) -> bool {
-        (self.core.node_commands)(self.core, self.origin, command, out)
+        let viewer = crate::admin::info::Viewer {
+            origin: self.origin,
+            database: self.partition.id.database(),
+        };
+        (self.core.node_commands)(self.core, viewer, command, out)
     }
 
     fn read(&mut self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
