@@ -7,6 +7,7 @@ pub(crate) mod moves;
 pub(crate) mod persistence;
 pub(crate) mod queues;
 pub(crate) mod replicas;
+pub(crate) mod shard;
 pub(crate) mod status;
 pub(crate) mod top;
 

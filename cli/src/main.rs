@@ -21,7 +21,7 @@ use scatterhoard_node::settings::units;
 use scatterhoard_node::{ClusterVersion, StartError};
 use scatterhoard_transfer::{EXIT_USAGE, print_text, remote};
 
-use crate::admin::{balancing, persistence, queues, replicas, status, top};
+use crate::admin::{balancing, persistence, queues, replicas, shard, status, top};
 use crate::args::{Command, one_line};
 use crate::config::check_config;
 use crate::config::redis_conf::arguments;
@@ -73,6 +73,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Leave(args) => admin::leave(&args),
         Command::Partitions(args) => balancing::partitions(&args),
         Command::Replicas(args) => replicas::run(&args),
+        Command::Shard(args) => shard::run(&args),
         Command::Rebalance(args) => balancing::rebalance(&args),
         Command::Recover(args) => admin::recover(&args),
         Command::Queues(args) => queues::run(&args),

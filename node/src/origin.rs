@@ -1,6 +1,6 @@
 //! Origin of commands.
 
-use scatterhoard_ring::Database;
+use scatterhoard_ring::{ClusterMap, Database};
 
 /// The port that received a command. It decides how commands for keys of other nodes are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,5 +19,14 @@ impl Origin {
     /// database 0, so a client that selects another one expects a single server.
     pub(crate) fn in_database(self, selected: Database) -> Self {
         if self == Self::Cluster && selected != Database::ZERO { Self::AnyKey } else { self }
+    }
+
+    /// The database that a client of this port uses after it has selected one. A peer has resolved it already.
+    pub(crate) fn database(self, map: &ClusterMap, selected: Database) -> Database {
+        match self {
+            Self::AnyKey => map.any_key_database(selected),
+            Self::Cluster => map.cluster_port_database(selected),
+            Self::Peer => selected,
+        }
     }
 }

@@ -14,14 +14,14 @@ use std::time::Duration;
 use scatterhoard_cluster::{Network, Peers, Tasks};
 use scatterhoard_replication::{ClusterMapWatch, Standstills};
 use scatterhoard_ring::{Build, ClusterVersion, Database, Endpoints, Feature, NodeId};
-use scatterhoard_store::Policy;
-use scatterhoard_store::UnixMillis;
+use scatterhoard_store::{Policy, UnixMillis};
 use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::clock::{SyncedClock, WallClock as _};
 use crate::config::{Config, RuntimeConfig};
+use crate::origin::Origin;
 use crate::rng::Rng;
 use crate::runtime_config::log_level::LogLevel;
 use crate::stats::Stats;
@@ -98,6 +98,12 @@ impl Shared {
     /// The eviction policy that the clients of a database can rely on.
     pub(crate) fn reported_policy(&self, database: Database) -> Policy {
         if self.is_protected(database) { Policy::NoEviction } else { self.settings.policy() }
+    }
+
+    /// The number of a database for commands of this origin. Cluster clients know only database 0.
+    pub(crate) fn database_number(&self, origin: Origin, database: Database) -> u8 {
+        let map = self.cluster_map.newest().filter(|_| origin != Origin::Cluster);
+        map.and_then(|map| map.any_key_number(database)).unwrap_or(database.index())
     }
 
     /// Returns true if the replicas of the cluster write files.

@@ -493,7 +493,7 @@ impl ClusterMap {
     pub fn any_key_database(&self, selected: Database) -> Database {
         match self.settings.any_key_database_0 {
             Sharding::Unsharded if selected == Database::ZERO => Database::UNSHARDED_ZERO,
-            Sharding::Sharded | Sharding::Unsharded => selected,
+            Sharding::Sharded | Sharding::Unsharded => self.cluster_port_database(selected),
         }
     }
 

@@ -128,6 +128,18 @@ impl ClusterMap {
         Ok(self)
     }
 
+    /// The database that a client on the cluster port uses after it has selected this one.
+    #[must_use]
+    pub fn cluster_port_database(&self, selected: Database) -> Database {
+        if self.is_sharded_number(selected) { Database::ZERO } else { selected }
+    }
+
+    /// Returns true if this unsharded database can never exist, because the sharded one has its number.
+    #[must_use]
+    pub fn is_sharded_number(&self, database: Database) -> bool {
+        self.databases.sharded_number == Some(database.number())
+    }
+
     /// The number of a database on the any-key port. `None`: only the cluster port has it.
     #[must_use]
     pub fn any_key_number(&self, database: Database) -> Option<u8> {

@@ -185,7 +185,11 @@ impl Overview {
     fn describe_mode(&self) -> Option<String> {
         let own = self.cluster.members.iter().find(|it| it.name == self.name)?;
         let Member { any_key, listen, .. } = own;
+        let sharded = self.cluster.database_settings.as_ref().and_then(|it| it.sharded_database);
         Some(match self.cluster.standalone? {
+            true if let Some(number) = sharded => format!(
+                "mode: standalone; plain clients use {any_key}; database {number} is sharded, and is database 0 of the cluster port {listen}\n"
+            ),
             true => format!(
                 "mode: standalone; plain clients use {any_key}; the cluster port {listen} has another database 0\n"
             ),

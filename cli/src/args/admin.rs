@@ -136,6 +136,25 @@ pub(crate) struct ReplicasArgs {
 }
 
 #[derive(Args)]
+pub(crate) struct ShardArgs {
+    /// The number of a database that no client has used, 1 to 15 [default: only show the sharded one]
+    #[arg(value_name = "N")]
+    pub(crate) database: Option<BoundedInt<0, 15>>,
+
+    /// Accept a MULTI with keys in several slots if it only sets, deletes or reads strings, as cache libraries send it.
+    /// It is then not atomic [default: yes; unchanged if N is sharded already]
+    #[arg(long, value_name = "yes|no", value_parser = ["yes", "no"], hide_possible_values = true, requires = "database")]
+    pub(crate) divide_plain_multi: Option<String>,
+
+    /// Confirm that the keys in database 0 of the cluster port appear in database N
+    #[arg(long, requires = "database")]
+    pub(crate) yes: bool,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+}
+
+#[derive(Args)]
 pub(crate) struct RebalanceArgs {
     #[command(flatten)]
     pub(crate) admin: AdminArgs,

@@ -24,7 +24,7 @@ use clap::{Parser, Subcommand};
 
 pub(crate) use self::admin::{
     AdminArgs, CheckArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, PartitionsArgs, PersistenceArgs,
-    ReadyArgs, RebalanceArgs, RecoverArgs, ReplicasArgs, StatusArgs, TopArgs,
+    ReadyArgs, RebalanceArgs, RecoverArgs, ReplicasArgs, ShardArgs, StatusArgs, TopArgs,
 };
 pub(crate) use self::backup::{BackupArgs, RestoreArgs};
 pub(crate) use self::bench::{BenchArgs, BenchCommand};
@@ -123,6 +123,13 @@ pub(crate) enum Command {
     /// Waits until both numbers hold, and exits with 1 if they do not within --wait, or if the minimum needs more
     /// members. The change continues in both cases.
     Replicas(ReplicasArgs),
+    /// Show the sharded database, or give a standalone cluster one
+    ///
+    /// Database N is then spread over all nodes, and grows with the cluster. It is the same as database 0 of the
+    /// cluster port. N must not exist yet, and cannot change later. It needs cluster version 4 (`hoard upgrade`).
+    ///
+    /// There, scripts and transactions are atomic only for the keys of one slot, so keep job queues in another database.
+    Shard(ShardArgs),
     /// Preview or follow the automatic balancing
     ///
     /// The cluster balances itself, so this command changes nothing. It waits until no move, leader change, split or

@@ -123,6 +123,9 @@ impl Layer {
         if settings.is_standalone && !self.has("any-key-database-0") {
             settings.config.any_key_database_0 = Sharding::Unsharded;
         }
+        if settings.config.sharded_database.is_some() && !self.has("divide-plain-multi") {
+            settings.config.divide_plain_multi = true;
+        }
         // The first node may have its limit from a redis.conf. A restart finds its cluster without --join.
         if settings.is_standalone && !self.has("max-value") {
             settings.config.joined_value_bytes_max = VALUE_BYTES_MAX;

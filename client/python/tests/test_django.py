@@ -11,7 +11,7 @@ from conftest import PATIENT
 from django.core.exceptions import ImproperlyConfigured
 from loads import in_thread, near_hit, never
 from redis.exceptions import LockError, LockNotOwnedError
-from servers import PATIENCE, until
+from servers import PATIENCE, Node, until
 from test_servers import RULES
 
 from scatterhoard import NotDone, Unavailable
@@ -37,6 +37,19 @@ def test_any_value_is_stored_including_none(backend):
     assert (cache.get_or_set("none", never), cache.add("none", 1), cache.add("new", 1)) == (None, False, True)
     cache.clear()
     assert cache.get_many(values) == {}
+
+
+def test_the_sharded_database_of_a_standalone_node_serves_a_cache(tmp_path, request):
+    node = Node(tmp_path, 4, "--any-key-database-0", "unsharded", "--sharded-database", "1", "--partitions", "4")
+    request.addfinalizer(node.kill)
+    until(node.is_ready)
+    cache = ScatterhoardCache(node.url(1), {"OPTIONS": {"near_bytes": 1 << 20, **PATIENT}})
+    values = {"a": 1, "b": 2, "c": 3}
+    assert cache.set_many(values) == []
+    assert near_hit(cache, lambda: cache.get_many(values)) == values
+    with node.client(1) as client:
+        client.flushdb()
+    until(lambda: cache.get_many(values) == {})
 
 
 def test_timeouts_are_those_of_django(backend):

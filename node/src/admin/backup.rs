@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::admin::context::AdminContext;
+use crate::admin::mode;
 use crate::clock::WallClock as _;
 use crate::control::metadata;
 
@@ -56,6 +57,7 @@ fn plan(core: &AdminContext, map: &ClusterMap, port: fn(&Endpoints) -> SocketAdd
         time_ms: core.shared.wall.now().millis(),
         hash_seed: format!("{:016x}", map.settings.hash_seed),
         has_unsharded_database_0: map.settings.any_key_database_0 == Sharding::Unsharded,
+        database_settings: Some(mode::database_settings(map)),
         http: address_of(core.shared.node).unwrap_or_default(),
         members: map.members.keys().copied().filter_map(address_of).collect(),
         partitions: partitions.collect(),

@@ -3,6 +3,7 @@
 
 mod access;
 mod backup;
+mod database_settings;
 mod keys;
 mod limits;
 mod live;
@@ -242,6 +243,8 @@ async fn handle_request(
         Operation::ReleaseLeaderships => release_leaderships(core, query),
         Operation::SetPartitions => partitions::set_count(core, query).await,
         Operation::SetReplicas => replicas::set_counts(core, query).await,
+        Operation::DatabaseSettings => database_settings::show(core),
+        Operation::SetDatabaseSettings => database_settings::set(core, commands, query).await,
         Operation::Preview => partitions::preview(core, query).await,
         Operation::SetPersistence => persistence::set_mode(core, query).await,
         Operation::AcceptDamage => persistence::accept_damage(core),

@@ -196,6 +196,12 @@ fn server(core: &AdminContext, Viewer { origin, .. }: Viewer, lines: &mut Lines)
     // For `hoard import`, `restore` and `export`, which must work without `CONFIG`.
     let settings = core.shared.cluster_map.newest().map(|map| map.settings).unwrap_or_default();
     lines.put("any_key_database_0", settings.any_key_database_0.name());
+    if let Some(map) = core.shared.cluster_map.newest() {
+        let sharded = map.any_key_number(scatterhoard_ring::Database::ZERO);
+        lines.put("sharded_database", sharded.map(|it| it.to_string()).unwrap_or_default());
+        lines.put("noeviction_databases", map.databases.noeviction);
+        lines.put("divide_plain_multi", u8::from(map.databases.divides_plain_multi));
+    }
     lines.put("proto_max_bulk_len", core.shared.value_bytes_max());
     lines.put("disabled_commands", core.shared.users.disabled_commands().join(","));
 }

@@ -3,13 +3,22 @@
 //! `--standalone` only changes defaults, so it shows in the ports of a member. That needs no message, and covers earlier
 //! releases. A member with two chosen Redis ports has no mode.
 
-use scatterhoard_ring::{ClusterMap, Member, Sharding};
+use scatterhoard_api::DatabaseSettings;
+use scatterhoard_ring::{ClusterMap, Database, Member, Sharding};
 
 /// Distance from the main Redis port to the one that a node derives from it.
 const PORT_OFFSET: i32 = 1000;
 
 pub(super) fn is_standalone(map: &ClusterMap) -> bool {
     map.settings.any_key_database_0 == Sharding::Unsharded
+}
+
+pub(super) fn database_settings(map: &ClusterMap) -> DatabaseSettings {
+    DatabaseSettings {
+        sharded_database: map.any_key_number(Database::ZERO),
+        noeviction_databases: map.databases.noeviction.numbers().collect(),
+        divide_plain_multi: map.databases.divides_plain_multi,
+    }
 }
 
 /// A warning if some members have the cluster port as their main port, and others the any-key port, which has other keys.

@@ -99,6 +99,7 @@ fn cluster_status(
         cluster_version: Some(versions::status(core, map)),
         persistence: Some(persistence::status(core, map, folders)),
         standalone: Some(mode::is_standalone(map)),
+        database_settings: Some(mode::database_settings(map)),
         wall_clock_ms: core.shared.wall.reading(Instant::now()).own.millis(),
         summary: api::Summary { level, text, command, since_ms },
         missing_replicas: Some(facts.missing_replicas),

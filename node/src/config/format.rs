@@ -5,7 +5,9 @@ use std::ops::RangeInclusive;
 use std::str::FromStr;
 use std::time::Duration;
 
-use scatterhoard_ring::{DatabaseSet, PARTITIONS_MAX, PartitionCount, PersistenceMode, Weight};
+use scatterhoard_ring::{
+    Database, DatabaseSet, PARTITIONS_MAX, PartitionCount, PersistenceMode, Weight,
+};
 use scatterhoard_store::{EventFilter, Policy};
 
 use super::memory_size::MemorySize;
@@ -311,6 +313,25 @@ impl LiveFormat for ByteRate {
 
     fn decode(&self, bytes: u64) -> u64 {
         bytes
+    }
+}
+
+/// The number of a database other than 0, or `none`.
+pub(super) struct DatabaseNumber;
+
+impl Format for DatabaseNumber {
+    type Value = Option<u8>;
+
+    fn parse(&self, text: &str) -> Result<Option<u8>, String> {
+        (text != "none").then(|| Count(1..=Database::COUNT - 1).parse(text)).transpose()
+    }
+
+    fn show(&self, number: &Option<u8>) -> String {
+        number.map_or_else(|| "none".to_owned(), |it| it.to_string())
+    }
+
+    fn out_of_bounds(&self, number: &Option<u8>) -> Option<String> {
+        parse_error(self, number)
     }
 }
 

@@ -28,9 +28,9 @@ use scatterhoard_ring::{
 use scatterhoard_store::{EventFilter, Policy, Trim};
 
 use super::format::{
-    ByteRate, Count, Databases, EventClasses, EvictionPolicy, Factor, FileMode, Format, Fsync,
-    LiveFormat, MemoryLimit, OneOf, Partitions, RequiredByDefault, SecretText, SecretTextOr, Size,
-    Text, TextOr, Time, WholeSeconds, YesMeans, YesNo,
+    ByteRate, Count, DatabaseNumber, Databases, EventClasses, EvictionPolicy, Factor, FileMode,
+    Format, Fsync, LiveFormat, MemoryLimit, OneOf, Partitions, RequiredByDefault, SecretText,
+    SecretTextOr, Size, Text, TextOr, Time, WholeSeconds, YesMeans, YesNo,
 };
 use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
 use super::{
@@ -573,6 +573,18 @@ declare_settings! {
                        (for that node or an operator) or continue (without them, after --replace-after; for \
                        data that can be loaded again). CONFIG SET changes it later",
             },
+        },
+        /// For a new cluster with an unsharded database 0: the number of the sharded database on the any-key port, `1..=15`.
+        /// Unlike the flag, it does not turn on `divide_plain_multi`.
+        sharded_database: Option<u8> = None => {
+            format: DatabaseNumber,
+            flag: Flag {
+                name: "sharded-database", value: "N", section: Section::Bootstrap,
+                help: "With --standalone: the database, 1 to 15, that is spread over all nodes. It makes yes the \
+                       default of --divide-plain-multi. `hoard shard` does the same for a running cluster",
+            },
+            reject: |it| (it.sharded_database.is_some() && it.any_key_database_0 == Sharding::Sharded)
+                .then(|| "needs --standalone or --any-key-database-0 unsharded: otherwise database 0 is the sharded one".to_owned()),
         },
         /// For a new cluster: true if the any-key port divides plain transactions with keys in several slots.
         divide_plain_multi: bool = false => {

@@ -153,6 +153,14 @@ pub(super) async fn follow_flags(core: Arc<ControlContext>) {
 
 /// Warns of the flags of this member that have no effect.
 fn check_flags(core: &ControlContext) {
+    if let Some((number, map)) =
+        core.shared.config.sharded_database.zip(core.shared.cluster_map.newest())
+        && map.databases.sharded_number != Some(number)
+    {
+        warn!(
+            "--sharded-database applies only to a new cluster, so database {number} is unsharded; see `hoard shard {number}`"
+        );
+    }
     let current = ClusterSetting::current(core);
     for flag in ClusterSetting::of_flags(&core.shared.config) {
         let is_added = matches!(flag, ClusterSetting::NoEvictionDatabases(_));

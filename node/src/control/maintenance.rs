@@ -31,6 +31,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Runs until shutdown.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
     let mut is_removal_logged = false;
+    let mut sharded_number =
+        core.shared.cluster_map.newest().and_then(|it| it.databases.sharded_number);
     loop {
         tokio::select! {
             biased;
@@ -54,6 +56,10 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             drain(&core, &map);
         }
         core.publish_meta();
+        if sharded_number != map.databases.sharded_number {
+            sharded_number = map.databases.sharded_number;
+            core.invalidation.tracking.database_sharded();
+        }
         let (now, wall) = core.shared.wall.last_tick(Instant::now());
         for partition in core.partitions.routing.load().all_local() {
             partition.clock.correct(now, wall);

@@ -385,7 +385,7 @@ async fn create_cluster(
     };
     let databases = DatabaseSettings {
         noeviction: config.noeviction_databases,
-        sharded_number: None,
+        sharded_number: config.sharded_database,
         divides_plain_multi: config.divide_plain_multi,
     };
     let mode =

@@ -257,6 +257,11 @@ impl Tracking {
         self.table.lock().leadership_gained(replica, database);
     }
 
+    /// The sharded database has got a number. `BCAST` clients may have cached the absence of its keys under that number.
+    pub(crate) fn database_sharded(&self) {
+        self.table.lock().reset_broadcast_in(|scope| scope != Scope::Shards);
+    }
+
     /// A replica here no longer leads.
     pub(crate) fn leadership_lost(&self, replica: ReplicaId) {
         self.table.lock().leadership_lost(replica);

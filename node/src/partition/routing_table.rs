@@ -162,10 +162,7 @@ impl RoutingTable {
 
     /// The database that a client of this port uses after it has selected one.
     pub(crate) fn database(&self, origin: Origin, selected: Database) -> Database {
-        match (origin, &self.cluster_map) {
-            (Origin::AnyKey, Some(map)) => map.any_key_database(selected),
-            (Origin::Cluster | Origin::Peer, _) | (_, None) => selected,
-        }
+        self.cluster_map.as_ref().map_or(selected, |map| origin.database(map, selected))
     }
 
     /// The partition of a slot. `None` until the node has a cluster map in which the database is open.

@@ -9,6 +9,7 @@ use super::broker::Source;
 use super::wire::{EventsSetting, Message, MessageKind};
 use super::{PubSub, Scope, Version};
 use crate::clock::WallClock as _;
+use crate::origin::Origin;
 
 impl PubSub {
     /// The events that the leaders on this node publish.
@@ -33,7 +34,8 @@ impl PubSub {
         if events.is_empty() {
             return;
         }
-        let (filter, database) = (self.event_filter(), partition.database().index());
+        let filter = self.event_filter();
+        let database = self.shared.database_number(Origin::AnyKey, partition.database());
         let prefix = |letter, word| filter.has(letter).then(|| format!("__{word}@{database}__:"));
         let (keyspace, keyevent) = (prefix('K', "keyspace"), prefix('E', "keyevent"));
         let mut broker = self.broker.lock();

@@ -100,7 +100,8 @@ impl ServerContext {
         }
     }
 
-    /// An empty store for reads of a database, if the controller confirms that it has not been created.
+    /// An empty store for reads of a database, if the controller confirms that it has not been created, and that its
+    /// number does not mean the sharded one.
     pub(crate) async fn confirm_absent(
         &self,
         database: Database,
@@ -109,7 +110,12 @@ impl ServerContext {
         static EMPTY: LazyLock<Store> =
             LazyLock::new(|| Store::new(SlotRange::ALL, 0, u32::MAX as usize));
         let map = Box::pin(metadata::current_map(&self.control, deadline)).await?;
-        (!map.is_open(database)).then(|| &*EMPTY)
+        (!map.is_open(database) && !map.is_sharded_number(database)).then(|| &*EMPTY)
+    }
+
+    /// Returns true if a database was resolved with a map from before `hoard shard`. Its command must be resolved again.
+    pub(crate) fn has_become_sharded(&self, database: Database) -> bool {
+        self.shared.cluster_map.newest().is_some_and(|map| map.is_sharded_number(database))
     }
 
     /// Adds a client. It must authenticate if a password is currently set.

@@ -17,6 +17,10 @@ pub struct BackupPlan {
     pub hash_seed: String,
     /// True with `--any-key-database-0 unsharded`.
     pub has_unsharded_database_0: bool,
+    /// The settings of the databases. Missing in release 0.1.2 and earlier ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "crate::DatabaseSettings"))]
+    pub database_settings: Option<crate::DatabaseSettings>,
     /// HTTP address of the node that answers.
     pub http: String,
     /// HTTP addresses of all members.

@@ -8,6 +8,7 @@
 
 mod backup;
 mod balancing;
+mod database_settings;
 mod hit_ratio;
 mod keys;
 #[cfg(feature = "openapi")]
@@ -22,6 +23,7 @@ pub use balancing::{
     Change, Eviction, MemberPreview, Partitioning, Preview, Reshape, Ring, RingMember,
     RingPartition, Step, StepKind, Transfer,
 };
+pub use database_settings::DatabaseSettings;
 pub use hit_ratio::{HitRatioEstimate, HitRatioPoint};
 pub use keys::{
     Invalidation, Key, KeyType, Queue, Queues, Removal, RemovalCause, StoredKey, TopKey, TopKeys,

@@ -80,10 +80,17 @@ fn parameter(parameter: Parameter) -> Value {
     let integer = |minimum: u64| json!({ "type": "integer", "minimum": minimum });
     let bounded = |minimum: u64, maximum: u64, default: u64| json!({ "type": "integer", "minimum": minimum, "maximum": maximum, "default": default });
     let mut described = match parameter {
-        P::ClusterReady | P::ClusterStatus | P::DryRun | P::Verbose | P::Confirm => {
+        P::ClusterReady
+        | P::ClusterStatus
+        | P::DryRun
+        | P::Verbose
+        | P::Confirm
+        | P::ConfirmKeys => {
             json!({ "schema": text, "allowEmptyValue": true })
         }
-        P::InvalidatedKey | P::Prefix | P::Tag => json!({ "schema": text }),
+        P::InvalidatedKey | P::Prefix | P::Tag | P::NoEvictionDatabases => {
+            json!({ "schema": text })
+        }
         P::Except => json!({ "schema": { "type": "array", "items": text } }),
         P::Node => json!({ "schema": text, "required": true }),
         P::Key => json!({ "schema": text, "required": true, "example": "key:1" }),
@@ -100,6 +107,12 @@ fn parameter(parameter: Parameter) -> Value {
             json!({ "schema": { "type": "string", "enum": ["always", "everysec", "snapshot", "off"] }, "required": true })
         }
         P::ReplicaCount | P::MinReplicas => json!({ "schema": replicas }),
+        P::ShardedDatabase => {
+            json!({ "schema": { "type": "integer", "minimum": 0, "maximum": 15 } })
+        }
+        P::DividePlainMulti => {
+            json!({ "schema": { "type": "string", "enum": ["yes", "no", "true", "false"] } })
+        }
         P::AssumedPartitions => json!({ "schema": partitions }),
     };
     described["name"] = parameter.name().into();

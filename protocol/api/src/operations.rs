@@ -82,6 +82,10 @@ pub enum Operation {
     /// Sets the number of replicas, and the minimum that writes need. Writes continue: a higher minimum applies when all
     /// partitions have that many replicas.
     SetReplicas,
+    /// The settings of the databases, as this node knows them.
+    DatabaseSettings,
+    /// Changes the given settings of the databases, for the whole cluster. A repetition has no further effect.
+    SetDatabaseSettings,
 }
 
 /// A parameter in the query of a request.
@@ -100,7 +104,7 @@ pub enum Parameter {
     /// Name of a member.
     Node,
     /// 0 to 15, as with `SELECT` on the any-key port; or `sharded`, the database of the cluster port and the client
-    /// library. That is the same as 0, except with `--any-key-database-0 unsharded`.
+    /// library. That is the same as `sharded_database` in `/api/database-settings`, by default 0.
     Database,
     /// The key. Bytes that are not text are percent-encoded.
     Key,
@@ -136,6 +140,14 @@ pub enum Parameter {
     MinReplicas,
     /// Confirms a lower `count`, which deletes replicas.
     Confirm,
+    /// Gives the sharded database this number on the any-key port, for good. No database with it may exist.
+    ShardedDatabase,
+    /// All databases whose keys are never evicted, such as `0,2`; or `none`.
+    NoEvictionDatabases,
+    /// Divides plain transactions with keys in several slots. The default is `yes` if the sharded database gets its number now.
+    DividePlainMulti,
+    /// Confirms `sharded_database` although the sharded database has keys. Without it, the user needs `DBSIZE`.
+    ConfirmKeys,
 }
 
 impl Parameter {
@@ -160,13 +172,16 @@ impl Parameter {
             Self::Mode => "mode",
             Self::Verbose => "verbose",
             Self::MinReplicas => "min",
-            Self::Confirm => "confirm",
+            Self::Confirm | Self::ConfirmKeys => "confirm",
+            Self::ShardedDatabase => "sharded_database",
+            Self::NoEvictionDatabases => "noeviction_databases",
+            Self::DividePlainMulti => "divide_plain_multi",
         }
     }
 }
 
 /// Method and path of each operation.
-pub(crate) const OPERATIONS: [(Method, &str, Operation); 34] = [
+pub(crate) const OPERATIONS: [(Method, &str, Operation); 36] = [
     (Method::GET, "/", Operation::Page),
     (Method::GET, "/api/openapi.json", Operation::Document),
     (Method::GET, "/health", Operation::Health),
@@ -201,6 +216,8 @@ pub(crate) const OPERATIONS: [(Method, &str, Operation); 34] = [
     (Method::POST, "/api/persistence", Operation::SetPersistence),
     (Method::POST, "/api/accept-damage", Operation::AcceptDamage),
     (Method::POST, "/api/replicas", Operation::SetReplicas),
+    (Method::GET, "/api/database-settings", Operation::DatabaseSettings),
+    (Method::POST, "/api/database-settings", Operation::SetDatabaseSettings),
 ];
 
 impl Operation {
@@ -244,6 +261,9 @@ impl Operation {
             Self::Backup => &[P::Partition],
             Self::SetPersistence => &[P::Mode],
             Self::SetReplicas => &[P::ReplicaCount, P::MinReplicas, P::Confirm],
+            Self::SetDatabaseSettings => {
+                &[P::ShardedDatabase, P::NoEvictionDatabases, P::DividePlainMulti, P::ConfirmKeys]
+            }
             Self::Page
             | Self::Document
             | Self::Health
@@ -259,6 +279,7 @@ impl Operation {
             | Self::Bootstrap
             | Self::Ring
             | Self::AcceptDamage
+            | Self::DatabaseSettings
             | Self::Upgrade => &[],
         }
     }
@@ -307,6 +328,8 @@ impl Operation {
             | Self::Preview
             | Self::SetPersistence
             | Self::SetReplicas
+            | Self::DatabaseSettings
+            | Self::SetDatabaseSettings
             | Self::AcceptDamage
             | Self::Ring => false,
         }

@@ -194,7 +194,7 @@ pub enum EventKind {
     LeaderChanged,
     /// The whole cluster became better or worse.
     LevelChanged,
-    /// `CONFIG SET` changed a setting.
+    /// `CONFIG SET` or a request changed a setting.
     SettingChanged,
     /// A partition was split.
     PartitionSplit,

@@ -68,6 +68,10 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "bool"))]
     pub standalone: Option<bool>,
+    /// The settings of the databases. Missing in release 0.1.2 and earlier ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "crate::DatabaseSettings"))]
+    pub database_settings: Option<crate::DatabaseSettings>,
     /// Time by the clock of the node that answers.
     pub wall_clock_ms: u64,
     /// The health of the cluster.

@@ -158,6 +158,12 @@ impl Client {
         Self { setup: &[&["CLIENT", "NEAR", "ON"]], ..self }
     }
 
+    /// Begins each connection with these commands.
+    #[must_use]
+    pub fn with_setup(self, setup: &'static [&'static [&'static str]]) -> Self {
+        Self { setup, ..self }
+    }
+
     /// Number of push messages received.
     #[must_use]
     pub const fn pushes_count(&self) -> u64 {

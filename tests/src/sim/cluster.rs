@@ -3,6 +3,7 @@
 mod bootstrap;
 mod builder;
 mod cores;
+mod database_settings;
 mod disks;
 mod pause_points;
 mod pods;

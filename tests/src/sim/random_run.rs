@@ -17,6 +17,7 @@ mod removals;
 mod replica_changes;
 mod schedule;
 mod settings;
+mod sharding;
 mod transactions;
 mod workload;
 
@@ -150,6 +151,9 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
         run.isolate_bootstrap_node();
     }
     run.start_outage_clients();
+    if run.plan.has_sharding {
+        run.start_sharding(seed, &mut running);
+    }
     run.inject_faults();
     transactions.iter().for_each(|workload| run.hold_proposers(workload));
     if run.plan.has_new_addresses {
@@ -167,6 +171,9 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
         run.cluster.count("runs with writes refused by the memory limit");
     }
     run.check_outage_clients();
+    if run.plan.has_sharding {
+        run.finish_sharding();
+    }
     pipelines.iter().for_each(|workload| run.check_pipelines(workload));
     let report = transactions.map(|workload| run.check_transactions(workload));
     run.finish(report)

@@ -3,6 +3,7 @@
 mod failures;
 pub(crate) mod recorded;
 mod restricted;
+mod sharded_database;
 
 use std::fs;
 use std::net::SocketAddr;

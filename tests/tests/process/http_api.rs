@@ -316,6 +316,7 @@ fn every_documented_operation_is_protected_and_has_a_documented_response() {
                 "scale" => "nodes=3",
                 "partitions" => "count=2",
                 "replicas" => "count=4",
+                "database-settings" => "noeviction_databases=3",
                 "persistence" => "mode=off",
                 _ => "",
             };

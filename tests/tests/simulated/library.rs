@@ -379,6 +379,28 @@ fn a_cache_on_the_any_key_port_fails_over_to_the_next_address() {
     }
 }
 
+#[test]
+fn caches_on_both_ports_share_the_database_of_hoard_shard() {
+    let mut cluster = Cluster::builder(3).config(super::sharded_database::standalone()).build(6910);
+    assert_eq!(cluster.shard(1, 1), Ok(()));
+    let writer = cluster.add_app_host();
+    cluster.set_app_target(writer, Port::AnyKey, 1);
+    set(&mut cluster, writer, "k", "old");
+    let readers =
+        [(Port::AnyKey, 1), (Port::Cluster, 1), (Port::Cluster, 0)].map(|(port, database)| {
+            let reader = cluster.add_app_host();
+            cluster.set_app_target(reader, port, database);
+            cluster.launch(reader, async |context: AppContext| {
+                let cache = cache(&context).await;
+                wait_for_near_hit(&cache, "old").await;
+                wait_for_near_hit(&cache, "new").await;
+            })
+        });
+    cluster.wait(SECOND);
+    set(&mut cluster, writer, "k", "new");
+    readers.iter().for_each(|reading| cluster.wait_task(reading));
+}
+
 async fn wait_for_near_hit(cache: &Strings, expected: &str) {
     loop {
         let hits = cache.stats().counts().near.hits;

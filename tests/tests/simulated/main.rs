@@ -39,6 +39,7 @@ mod restarts;
 mod rewritten;
 mod roles;
 mod scans;
+mod sharded_database;
 mod slot_stats;
 mod slow;
 mod snapshots;

@@ -74,6 +74,7 @@ const PLANNED: &[&str] = &[
     "replicas=2",
     "standalone=true",
     "partitions=0",
+    "databases that were sharded",
     "near hits",
     "leaves with 1 copies",
     "leaves with 2 copies",

@@ -12,6 +12,7 @@
 mod checksum;
 mod contents;
 mod create;
+mod database_settings;
 mod destination;
 mod folder;
 mod keys;

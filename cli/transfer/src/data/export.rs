@@ -61,8 +61,9 @@ pub fn run(args: &ExportOptions) -> anyhow::Result<ExitCode> {
 
 fn export(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Totals> {
     let mut connection = connect(args, from)?;
-    let is_unsharded = server_info::setting(&mut connection, "any-key-database-0")
-        .is_ok_and(|it| it == "unsharded");
+    let omits_sharded = server_info::setting(&mut connection, "any-key-database-0")
+        .is_ok_and(|it| it == "unsharded")
+        && server_info::setting(&mut connection, "sharded-database").unwrap_or_default().is_empty();
     let mut first = Some(RedisConnection::new(connection)?);
     // A signal must not leave the temporary file behind.
     let is_interrupted = Arc::new(AtomicBool::new(false));
@@ -90,7 +91,7 @@ fn export(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Total
         check_running()?;
         totals.and_then(|totals| file.complete().map(|()| totals))
     })?;
-    if is_unsharded && totals.sharded_count != Some(0) {
+    if omits_sharded && totals.sharded_count != Some(0) {
         warn(
             "database 0 of the file is that of the any-key port; `redis-cli --cluster backup` exports that of the cluster port",
         );

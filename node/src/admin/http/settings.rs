@@ -1,4 +1,4 @@
-//! The steps that requests for a number of partitions or replicas share: reading the cluster map, and changing it.
+//! The steps that requests for a setting of the cluster share: reading the cluster map, and changing it.
 
 use std::sync::Arc;
 use std::time::Duration;

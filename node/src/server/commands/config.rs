@@ -366,6 +366,7 @@ fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Stri
     let (cluster, advertised) = (origin == Origin::Cluster, core.shared.endpoints.listen);
     let map = core.shared.cluster_map.newest();
     let timers = map.as_ref().map(|map| map.settings).unwrap_or_default();
+    let sharded = map.and_then(|map| map.any_key_number(Database::ZERO));
     vec![
         ("any-key-database-0", timers.any_key_database_0.name().to_owned()),
         ("cluster-allow-reads-when-down", "no".to_owned()),
@@ -379,5 +380,6 @@ fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Stri
         ("io-threads", "1".to_owned()),
         ("min-replicas-to-write", timers.replicas_min.saturating_sub(1).to_string()),
         ("proto-max-bulk-len", core.shared.value_bytes_max().to_string()),
+        ("sharded-database", sharded.map(|it| it.to_string()).unwrap_or_default()),
     ]
 }

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use scatterhoard_command::{DatabaseCommand, OwnedCommand, encode_error, encode_reply};
+use scatterhoard_command::{
+    CommandError, DatabaseCommand, OwnedCommand, encode_error, encode_reply,
+};
 use scatterhoard_resp::{Args, Encoder, Value};
 use scatterhoard_ring::Database;
 use scatterhoard_store::{OpError, Reply};
@@ -63,7 +65,8 @@ async fn copy(
     from: &[u8],
     to: Target<'_>,
 ) -> Result<Reply<'static>, Vec<u8>> {
-    let writer = RequestContext::new(context.port, to.database, context.protocol);
+    let RequestContext { port, selected, .. } = context;
+    let writer = RequestContext::new(port, to.database, context.protocol);
     let now = core.shared.wall.now();
     let commands = [&b"DUMP"[..], b"PEXPIRETIME"]
         .map(|name| OwnedCommand::parse(Args::from(&[name, from]), now));
@@ -72,6 +75,13 @@ async fn copy(
     dispatch::serve_one(core, context, Request::Atomic(&JobRequest::new(body, None)), &mut read)
         .await;
     let Some(Value::Array(replies)) = decode_reply(&read) else { return Err(read) };
+    // On the cluster port, the sharded database can have two numbers. A key that replaces itself would undo concurrent writes.
+    if from == to.key
+        && core.partitions.routing.load().database(port, selected) == to.database
+        && port == Origin::Cluster
+    {
+        return Ok(Reply::ErrorText(CommandError::SameObject.to_string()));
+    }
     let (payload, deadline) = match &replies[..] {
         [Value::Bulk(payload), Value::Integer(deadline)] => (payload, deadline.max(&0).to_string()),
         [Value::Error(text), _] => return Ok(Reply::ErrorText(text.clone())),

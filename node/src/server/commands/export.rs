@@ -184,7 +184,8 @@ impl Writer {
         self.send_bytes(file_header(version, self.core.shared.wall.now(), libraries).into())
             .await?;
         for of_database in ranges.chunk_by(|one, other| one.0 == other.0) {
-            self.send_bytes(database_header(of_database[0].0.index()).into()).await?;
+            let number = self.core.shared.database_number(origin, of_database[0].0);
+            self.send_bytes(database_header(number).into()).await?;
             for &range in of_database {
                 self.read_range(first_page(range, version)).await?;
             }
@@ -237,7 +238,8 @@ impl Writer {
                 return Err(ExportError::Interrupted);
             }
         }
-        let (slot, index) = (page.start().slot.number(), page.database.index());
+        let slot = page.start().slot.number();
+        let index = core.shared.database_number(Origin::AnyKey, page.database);
         Err(ExportError::NoLeader(format!("slot {slot} of database {index}")))
     }
 

@@ -234,7 +234,7 @@ impl ConnectionState {
         if origin == self.origin {
             return;
         }
-        // Near caches have only database 0, where the cluster port does not use them.
+        // The cluster port uses near caches only on request, and not in database 0.
         (self.origin, self.near) = (origin, false);
         self.set_scope(scope_of(origin)).await;
         if self.client.is_monitor() {

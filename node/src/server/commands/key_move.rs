@@ -21,7 +21,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use scatterhoard_cluster::Target;
-use scatterhoard_command::Command;
+use scatterhoard_command::{Command, CommandError, encode_error};
 use scatterhoard_ring::{Database, DatabaseSlot, Feature, Slot};
 use scatterhoard_store::{MoveDecision, MoveLock, ReplaceCause, Store, Write};
 use tokio::time::{Instant, sleep, timeout};
@@ -67,8 +67,26 @@ pub(crate) async fn serve(
     if timeout(LEADER_TIMEOUT + core.shared.config.contact_timeout, has_map).await.is_err() {
         return Response::Retry.into_reply();
     }
-    let [from, to] = [context.selected, selected]
-        .map(|it| core.partitions.routing.load().database(context.port, it));
+    loop {
+        let map = core.shared.cluster_map.newest().expect("the routes have a map");
+        let [from, to] = [context.selected, selected].map(|it| context.port.database(&map, it));
+        match request_move(core, key, from, to).await {
+            Response::Retry if core.has_become_sharded(from) || core.has_become_sharded(to) => {}
+            response => return response.into_reply(),
+        }
+    }
+}
+
+async fn request_move(
+    core: &Arc<ServerContext>,
+    key: &[u8],
+    from: Database,
+    to: Database,
+) -> Response {
+    // On the cluster port, the sharded database can have two numbers.
+    if from == to {
+        return Response::reply(|out| encode_error(out, &CommandError::SameObject));
+    }
     let request = |database, action| Request { database, key: Bytes::copy_from_slice(key), action };
     // A key must not be locked for a target that is known to be unavailable.
     let mut response = match core.shared.allows(Feature::KeyMoves) {
@@ -87,7 +105,7 @@ pub(crate) async fn serve(
         response = call_with_retries(core, &request(from, Action::Move { to })).await;
         guard.finish().await;
     }
-    response.into_reply()
+    response
 }
 
 /// Handles the request of another node.

@@ -174,9 +174,14 @@ pub(crate) async fn serve_command(
     out: &mut Vec<u8>,
 ) -> ReplyKind {
     let start = out.len();
-    let result = match KeyspaceClient::new(core, port, database) {
-        Some(client) => client.serve(port, command, protocol, out).await,
-        None => Err(KeyspaceError::NotDone),
+    let result = loop {
+        let Some(client) = KeyspaceClient::new(core, port, database) else {
+            break Err(KeyspaceError::NotDone);
+        };
+        match client.serve(port, command, protocol, out).await {
+            Err(KeyspaceError::NotDone) if core.has_become_sharded(client.database) => {}
+            result => break result,
+        }
     };
     match result {
         Ok(()) => ReplyKind::of_encoded(&out[start..]),

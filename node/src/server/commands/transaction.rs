@@ -51,7 +51,7 @@ pub(crate) struct Transaction {
     pub(crate) has_failed_watch: bool,
     /// The database after the queued `SELECT` commands.
     pub(crate) selected: Option<Database>,
-    /// The database of the keys.
+    /// The database of the keys, as it was selected: `hoard shard` may change its meaning before `EXEC`.
     pub(crate) database: Option<Database>,
     /// The error for commands with keys, after a command that the session would have to execute before them.
     conflict: Option<CommandError>,
@@ -100,9 +100,10 @@ impl Transaction {
         self.check_size(limits)
     }
 
-    /// Adds a command. Invalid arguments are reported by `EXEC`.
+    /// Adds a command. Invalid arguments are reported by `EXEC`. `selected` now means `database`.
     pub(crate) fn queue(
         &mut self,
+        selected: Database,
         database: Database,
         owned: OwnedCommand,
         limits: Limits,
@@ -110,8 +111,9 @@ impl Transaction {
         if self.is_aborted {
             return Ok(());
         }
-        let executor =
-            owned.command().map_or(Ok(Executor::Leader), |it| self.admit(database, it))?;
+        let executor = owned
+            .command()
+            .map_or(Ok(Executor::Leader), |it| self.admit(selected, database, it))?;
         let lengths = owned.args().iter().map(<[u8]>::len);
         self.held_bytes += owned.held_bytes();
         match executor {
@@ -130,6 +132,7 @@ impl Transaction {
 
     fn admit(
         &mut self,
+        selected: Database,
         database: Database,
         command: &Command<'_>,
     ) -> Result<Executor, CommandError> {
@@ -144,7 +147,7 @@ impl Transaction {
             | Command::Write(_)
             | Command::Database(_)
             | Command::Atomic(AtomicCommand::Script(_)) => {
-                self.use_database(database).map(|()| Executor::Leader)
+                self.use_database(selected).map(|()| Executor::Leader)
             }
             Command::Lease(_)
             | Command::Atomic(_)
@@ -160,7 +163,7 @@ impl Transaction {
                 ),
             ) => Err(CommandError::NotInTransaction),
             Command::Keyspace(command) => match check_keyspace_command(command, database) {
-                Ok(()) => self.use_database(database).map(|()| Executor::Leader),
+                Ok(()) => self.use_database(selected).map(|()| Executor::Leader),
                 Err(error) => self.exclude_keys(error),
             },
             Command::Server(ServerCommand::Migrate(_)) => self.exclude_keys(MIGRATE_WITH_KEYS),

@@ -84,6 +84,9 @@ impl<'c> LeaderSearch<'c> {
             if let Some(result) = attempt(destination).await {
                 return Ok(result);
             }
+            if self.core.has_become_sharded(location.database) {
+                return Err(NoLeader::Down);
+            }
             // Only once: each attempt may be slow and still fail, such as a move to a full database.
             if granted.is_zero() {
                 granted = self.granted_time(start);

@@ -1,7 +1,9 @@
 //! The order of commands and blocked clients: decides which clients a command must not overtake, and whether it may
 //! wake some.
 
-use scatterhoard_command::{AtomicCommand, Command, keys_of_read, keys_of_write, resolve};
+use scatterhoard_command::{
+    AtomicCommand, Command, DatabaseCommand, keys_of_read, keys_of_write, resolve,
+};
 use scatterhoard_resp::Args;
 use scatterhoard_store::{
     CollectionRead, CollectionWrite, Expiry, GroupWrite, ListWrite, Read, SortedSetWrite,
@@ -78,13 +80,15 @@ impl Order {
             }
             // These are rejected inside a job.
             Command::Atomic(AtomicCommand::Exec { .. } | AtomicCommand::Routed { .. }) => {}
-            Command::Database(command) => {
-                if let Ok(Some(write)) = command.within(partition.id.database()) {
-                    self.add(partition, &Command::Write(write));
-                }
+            // Its evaluation rejects another database.
+            &Command::Database(DatabaseCommand::Copy { from, to, replace, .. }) => {
+                self.add(partition, &Command::Write(Write::Copy { from, to, replace }));
             }
             Command::Keyspace(_) => self.hold.add_all_keys(),
-            Command::Transaction(_) | Command::Session(_) | Command::Server(_) => {}
+            Command::Database(_)
+            | Command::Transaction(_)
+            | Command::Session(_)
+            | Command::Server(_) => {}
         }
     }
 

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::{reference, schema_of};
 use crate::{
-    BackupPlan, Client, Events, Invalidation, Key, MemberReport, Operation, Preview, Queues, Ring,
-    Sample, Scaling, SlowCommand, Statistics, Status, TopKeys,
+    BackupPlan, Client, DatabaseSettings, Events, Invalidation, Key, MemberReport, Operation,
+    Preview, Queues, Ring, Sample, Scaling, SlowCommand, Statistics, Status, TopKeys,
 };
 
 type Reports<T> = Vec<MemberReport<T>>;
@@ -281,6 +281,24 @@ fn table(operation: Operation) -> &'static [(u16, Response)] {
                 ),
             ),
             (503, Text("The reason why the request is not confirmed; it can be repeated.")),
+        ],
+        Operation::DatabaseSettings => &[
+            (200, Json("The settings.", schema_of::<DatabaseSettings>)),
+            (503, Text("The node is not a member yet.")),
+        ],
+        Operation::SetDatabaseSettings => &[
+            (202, Text("Recorded, and sent to all members that answer.")),
+            (400, Text("No setting is given, or a parameter is invalid.")),
+            (
+                409,
+                Text(
+                    "The database exists, another one is sharded, or `confirm` or `hoard upgrade` is needed. No effect.",
+                ),
+            ),
+            (
+                503,
+                Text("The reason why not all changes are confirmed; the request can be repeated."),
+            ),
         ],
         Operation::AcceptDamage => &[
             (202, Text("Recorded.")),

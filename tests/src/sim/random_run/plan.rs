@@ -53,6 +53,8 @@ pub(super) struct Plan {
     /// A step of a reshape at which processes are suspended, instead of the schedule's failpoint.
     pub(super) reshape_pause_point: Option<Failpoint>,
     pub(super) has_replica_changes: bool,
+    /// If true, `hoard shard` is sent during the faults.
+    pub(super) has_sharding: bool,
     /// If true, each restart installs the latest release.
     pub(super) has_upgrades: bool,
     /// The only node whose wall clock jumps: the members' median must stay correct.
@@ -82,6 +84,7 @@ impl Plan {
             [Failpoint::BeforeSealReport, Failpoint::BeforeChildren, Failpoint::BeforeMapChange];
         let can_change = Feature::ReplicaChanges.version() <= config.cluster_version_max;
         let changes = [(true, 1), (false, 3)];
+        let can_shard = config.any_key_database_0 == Sharding::Unsharded;
         Self {
             config,
             nodes_count,
@@ -95,6 +98,8 @@ impl Plan {
             reshape_pause_point: points.get(rng.random_range(0..6)).copied(),
             has_replica_changes: settings
                 .draw_valid("replica-changes", &changes, |it| !it || can_change),
+            has_sharding: settings
+                .draw_valid("shard", &[(true, 1), (false, 1)], |it| !it || can_shard),
             has_upgrades: settings.one_in("upgrades", 2),
             wrong_clock_node: rng.random_range(1..=nodes_count),
             clocks_drift: settings.one_in("drift", 4),

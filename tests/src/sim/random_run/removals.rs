@@ -7,7 +7,7 @@ use std::time::Duration;
 use scatterhoard_check::history::{Action, Operation, Outcome};
 use scatterhoard_node::DatabaseSet;
 
-use super::RandomRun;
+use super::{RandomRun, sharding};
 
 /// The command that the clients of a run send now and then.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,11 @@ impl Removals {
         let keys = BTreeSet::from_iter(history.iter().flat_map(|it| it.action.keys()).cloned());
         for key in keys {
             let action = || Action::flush(key.clone());
-            history.extend(flushes.iter().map(|it| Operation { action: action(), ..it.clone() }));
+            let is_in_0 = !sharding::KEYS.iter().any(|it| key == it.as_bytes());
+            if is_in_0 || matches!(self.flush, Some((Flush::All, _))) {
+                history
+                    .extend(flushes.iter().map(|it| Operation { action: action(), ..it.clone() }));
+            }
             for at in self.evictions.get(&key[..]).into_iter().flatten() {
                 let invoked = at.as_nanos() as u64;
                 history.push(Operation {

@@ -58,6 +58,7 @@ pub fn run(args: &BackupOptions) -> anyhow::Result<ExitCode> {
         time_ms: plan.time_ms,
         hash_seed: plan.hash_seed.clone(),
         has_unsharded_database_0: plan.has_unsharded_database_0,
+        database_settings: plan.database_settings.clone().unwrap_or_default(),
         files: Vec::new(),
         functions: plan.functions.clone(),
         users: plan.users.clone(),

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use scatterhoard_api::DatabaseSettings;
 use scatterhoard_slots::{Database, PartitionId, Slot, SlotRange};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -15,7 +16,9 @@ use super::checksum;
 use crate::data::transfer::record::Library;
 
 const FORMAT: &str = "scatterhoard-backup";
-const VERSION: u64 = 1;
+
+/// The latest version. Only a backup with a protected database, or with a sharded one other than 0, needs it.
+const VERSION: u64 = 2;
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -24,6 +27,8 @@ pub(super) struct Manifest {
     pub(super) time_ms: u64,
     pub(super) hash_seed: String,
     pub(super) has_unsharded_database_0: bool,
+    #[serde(default)]
+    pub(super) database_settings: DatabaseSettings,
     pub(super) files: Vec<DataFile>,
     /// As in [`scatterhoard_api::BackupPlan`].
     pub(super) functions: Vec<String>,
@@ -55,7 +60,10 @@ impl Manifest {
         self.check()?;
         let mut content = json!(self);
         let checksum = checksum_of(&mut content);
-        let document = json!({ "format": FORMAT, "version": VERSION, "checksum": checksum, "content": content });
+        let is_plain = self.number_of(Database::ZERO) == 0
+            && self.database_settings.noeviction_databases.is_empty();
+        let version = if is_plain { 1 } else { VERSION };
+        let document = json!({ "format": FORMAT, "version": version, "checksum": checksum, "content": content });
         Ok(format!("{document:#}\n"))
     }
 
@@ -63,9 +71,9 @@ impl Manifest {
         let mut document: Value = serde_json::from_slice(bytes).context("it is damaged")?;
         ensure!(document["format"] == FORMAT, "it is not the manifest of a backup");
         match document["version"].as_u64() {
-            Some(VERSION) => {}
+            Some(1..=VERSION) => {}
             Some(version) if version > VERSION => bail!(
-                "it has version {version}, and this release reads only version {VERSION}; use a later release of hoard"
+                "it has version {version}, and this release reads only versions up to {VERSION}; use a later release of hoard"
             ),
             _ => bail!("it is damaged: it has no version"),
         }
@@ -78,10 +86,23 @@ impl Manifest {
         manifest.check().map(|()| manifest)
     }
 
+    /// The number under which the keys of a database are restored.
+    pub(super) fn number_of(&self, database: Database) -> u8 {
+        let sharded = self.database_settings.sharded_database;
+        sharded.filter(|_| database.is_sharded()).unwrap_or(database.index())
+    }
+
     fn check(&self) -> anyhow::Result<()> {
+        let sharded = self.number_of(Database::ZERO);
+        let is_unique =
+            sharded == 0 || self.files.iter().all(|it| it.database().index() != sharded);
+        ensure!(
+            sharded < Database::COUNT && is_unique,
+            "the sharded database cannot have the number {sharded}"
+        );
         let databases = self.files.iter().map(DataFile::database).chain([Database::ZERO]);
         for database in databases.collect::<BTreeSet<_>>() {
-            let (mut next, index) = (0, database.index());
+            let (mut next, index) = (0, self.number_of(database));
             for [first, last] in self.ranges(database) {
                 ensure!(first <= last && last < Slot::COUNT, "{first}-{last} is no range of slots");
                 ensure!(first >= next, "slot {first} of database {index} is in two files");

@@ -12,7 +12,7 @@ use scatterhoard_store::UnixMillis;
 use super::contents::{self, Contents};
 use super::destination::Destination;
 use super::manifest::Manifest;
-use super::{folder, keys, users};
+use super::{database_settings, folder, keys, users};
 use crate::data::transfer::location::Location;
 use crate::data::transfer::record::Library;
 use crate::data::transfer::reply;
@@ -39,7 +39,9 @@ pub fn run(args: &RestoreOptions) -> anyhow::Result<ExitCode> {
         Ok(to) => to,
         Err(error) => return Ok(usage_error(&error)),
     };
-    let (restore, target) = Restore::prepare(args, to).context("nothing was restored")?;
+    let (restore, mut target) = Restore::prepare(args, to).context("nothing was restored")?;
+    database_settings::restore(args, &restore.manifest.database_settings, &mut target)
+        .context("no key was restored")?;
     let is_hidden = |database| restore.needs_cluster_ports() && database == Database::ZERO;
     restore.copy(target, &restore.manifest.libraries()?, |it| !is_hidden(it))?;
     if restore.needs_cluster_ports() {
@@ -77,6 +79,7 @@ impl<'a> Restore<'a> {
             restore.check_empty(&mut target)?;
         }
         restore.check_database_0()?;
+        restore.check_sharded_number(&mut target)?;
         restore.check_abilities(&mut target)?;
         let (libraries, now) = (restore.manifest.libraries()?, restore.now(&mut target)?);
         let target =
@@ -88,11 +91,15 @@ impl<'a> Restore<'a> {
         self.contents.keys_counts.contains_key(&database)
     }
 
+    fn has_sharded_keys_in_0(&self) -> bool {
+        self.has_keys(Database::ZERO) && self.manifest.number_of(Database::ZERO) == 0
+    }
+
     /// Returns true if both clusters have two databases 0, and the one that the any-key port lacks has keys.
     fn needs_cluster_ports(&self) -> bool {
         self.has_unsharded_database_0
             && self.manifest.has_unsharded_database_0
-            && self.has_keys(Database::ZERO)
+            && self.has_sharded_keys_in_0()
     }
 
     fn check_empty(&self, target: &mut Target) -> anyhow::Result<()> {
@@ -112,7 +119,7 @@ impl<'a> Restore<'a> {
 
     fn check_database_0(&self) -> anyhow::Result<()> {
         let (has_sharded, has_unsharded) =
-            (self.has_keys(Database::ZERO), self.has_keys(Database::UNSHARDED_ZERO));
+            (self.has_sharded_keys_in_0(), self.has_keys(Database::UNSHARDED_ZERO));
         if self.needs_cluster_ports() {
             ensure!(
                 self.destination.has_cluster_ports(),
@@ -130,6 +137,22 @@ impl<'a> Restore<'a> {
             warn(
                 "database 0 was unsharded, and becomes sharded: a transaction can use only one slot",
             );
+        }
+        Ok(())
+    }
+
+    /// Checks the unsharded database of the backup whose number is that of the target's sharded one.
+    fn check_sharded_number(&self, target: &mut Target) -> anyhow::Result<()> {
+        if let Some(number @ 1..) = target.database_settings()?.sharded_database
+            && Database::with_index(number.into()).is_some_and(|it| self.has_keys(it))
+        {
+            ensure!(
+                !self.needs_cluster_ports(),
+                "the backup has keys in database {number} and in database 0 of the cluster port, which are one database in the target; create it with another --sharded-database"
+            );
+            warn(&format!(
+                "database {number} was unsharded, and becomes sharded: a transaction can use only one slot"
+            ));
         }
         Ok(())
     }
@@ -191,7 +214,7 @@ impl<'a> Restore<'a> {
         for file in self.manifest.files.iter().filter(|file| is_wanted(file.database())) {
             let store =
                 contents::load(&self.args.dir, &self.manifest, file, &ProgressBar::hidden())?;
-            let database = file.database().index().into();
+            let database = self.manifest.number_of(file.database()).into();
             for key in file.slots().flat_map(|slot| store.stored_keys(slot, now)) {
                 writer.select(Route { from: database, to: database })?;
                 keys::write(writer, &key, self.value_bytes_max)?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
+use scatterhoard_api::DatabaseSettings;
 use scatterhoard_resp::Value;
 use scatterhoard_url::RemoteAddr;
 
@@ -113,6 +114,20 @@ pub(crate) fn setting(connection: &mut Connection, name: &str) -> Result<String,
     let settings = Fields::new(connection.query_one(&[b"CONFIG", b"GET", name.as_bytes()])?);
     let value = settings.and_then(|mut it| reply::text(it.take(name)));
     Ok(value.with_context(|| format!("cannot read the setting {name}"))?)
+}
+
+/// The settings of the databases of a node. Earlier releases have none.
+pub(super) fn database_settings(connection: &mut Connection) -> Result<DatabaseSettings, Failure> {
+    let info = ServerInfo::read(connection)?;
+    let field = |name: &str| info.0.get(name).map_or("", String::as_str);
+    Ok(DatabaseSettings {
+        sharded_database: field("sharded_database").parse().ok(),
+        noeviction_databases: field("noeviction_databases")
+            .split(',')
+            .flat_map(str::parse)
+            .collect(),
+        divide_plain_multi: field("divide_plain_multi") == "1",
+    })
 }
 
 /// A value in a field such as `keys=1,expires=0`.

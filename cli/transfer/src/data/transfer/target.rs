@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use indicatif::ProgressBar;
+use scatterhoard_api::DatabaseSettings;
 use scatterhoard_resp::Value;
 use scatterhoard_slots::Database;
 
@@ -90,6 +91,10 @@ impl Target {
 
     pub(crate) fn has_unsharded_database_0(&mut self) -> anyhow::Result<bool> {
         Ok(self.sink.read(|it| server_info::setting(it, "any-key-database-0"))? == "unsharded")
+    }
+
+    pub(crate) fn database_settings(&mut self) -> anyhow::Result<DatabaseSettings> {
+        self.sink.read(server_info::database_settings)
     }
 
     /// Checks all databases, unless a URL names one: a target with any data is probably the wrong one.

@@ -46,7 +46,10 @@ impl TrackingTable {
         self.reset_broadcast_in(|scope| scope.includes(state.database));
     }
 
-    fn reset_broadcast_in(&self, scopes: impl Fn(Scope) -> bool) {
+    pub(in crate::invalidation::tracking) fn reset_broadcast_in(
+        &self,
+        scopes: impl Fn(Scope) -> bool,
+    ) {
         let trackers = self.trackers.values().filter(|it| it.is_broadcast() && scopes(it.scope));
         trackers.for_each(|tracker| tracker.notify(&Invalidation::All));
     }

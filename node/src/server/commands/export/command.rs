@@ -2,7 +2,7 @@
 
 use scatterhoard_command::{CommandError, ExportCommand, ExportContent, ExportOptions, SyncOption};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::Sharding;
+use scatterhoard_ring::Database;
 use tokio::time::Instant;
 
 use super::{Chunk, Export, KEEP_ALIVE_INTERVAL};
@@ -80,7 +80,7 @@ impl ConnectionState {
         let map = self.core.shared.cluster_map.newest();
         self.export.is_rdb
             && self.client.origin == Origin::AnyKey
-            && map.is_some_and(|it| it.settings.any_key_database_0 == Sharding::Unsharded)
+            && map.is_some_and(|it| it.any_key_number(Database::ZERO).is_none())
     }
 
     /// Starts the export for `SYNC`, or returns the text of an error.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::{Database, Feature, NodeId};
+use scatterhoard_ring::{Feature, NodeId};
 use scatterhoard_store::Cursor;
 use scatterhoard_store::dump::export::{Cancelled, ExportPage, Pass, RdbVersion};
 use tokio::sync::mpsc;
@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use super::message::{PageEnd, PageRequest, Piece, PieceRequest};
 use super::{ExportError, KEEP_ALIVE_INTERVAL, READER_TIMEOUT};
+use crate::origin::Origin;
 use crate::partition::long_work::off_loop;
 use crate::peer::incoming::Reply;
 use crate::peer::paged::{PagingLimits, Polls};
@@ -69,8 +70,9 @@ impl PageReader {
         });
         let page = read.await?;
         let (pieces, receiver) = mpsc::channel(1);
+        let database = core.shared.database_number(Origin::AnyKey, request.database);
         core.shared.tasks.spawn(off_loop(move || {
-            let _noticed_by_the_reader = encode(&page, request.database, version, &pieces);
+            let _noticed_by_the_reader = encode(&page, database, version, &pieces);
         }));
         Some(Self::Local(receiver))
     }
@@ -94,7 +96,7 @@ impl PageReader {
 /// Blocks while the reader is behind.
 fn encode(
     page: &ExportPage,
-    database: Database,
+    database: u8,
     version: RdbVersion,
     pieces: &mpsc::Sender<Piece>,
 ) -> Result<(), Cancelled> {
@@ -103,7 +105,7 @@ fn encode(
     let sentences = encoded.unsupported.iter().map(|(key, reason)| {
         let shown = key[..key.len().min(SHOWN_KEY_BYTES_MAX)].escape_ascii();
         let more = if key.len() > SHOWN_KEY_BYTES_MAX { "..." } else { "" };
-        Bytes::from(format!("the key \"{shown}\"{more} in database {} {reason}", database.index()))
+        Bytes::from(format!("the key \"{shown}\"{more} in database {database} {reason}"))
     });
     let end = PageEnd {
         next: page.next.map(Cursor::number),

@@ -34,9 +34,7 @@ pub(crate) async fn database_sizes(
     };
     let routes = &routes;
     let sizes = selectable_databases(map, port).map(|database| async move {
-        if !map.is_open(database) {
-            return DatabaseSize::default();
-        }
+        let Some(database) = database else { return DatabaseSize::default() };
         let client = KeyspaceClient { core: Arc::clone(core), origin, database };
         let counts =
             join(client.sum(KeyspaceRequest::Count), client.sum(KeyspaceRequest::CountExpiring));
@@ -69,10 +67,12 @@ fn size_of<'a>(replicas: impl Iterator<Item = &'a Arc<Partition>>) -> DatabaseSi
     size
 }
 
-/// The databases that clients of a port can select, from database 0 on.
-fn selectable_databases(map: &ClusterMap, port: Origin) -> impl Iterator<Item = Database> {
+/// The databases that clients of a port can select, from database 0 on. `None`: it is not open, or has a later number, too.
+fn selectable_databases(map: &ClusterMap, port: Origin) -> impl Iterator<Item = Option<Database>> {
     (0..).map_while(Database::with_index).map(move |selected| {
-        if port == Origin::AnyKey { map.any_key_database(selected) } else { selected }
+        let database = port.database(map, selected);
+        let is_listed = map.any_key_number(database).is_none_or(|it| it == selected.index());
+        (is_listed && map.is_open(database)).then_some(database)
     })
 }
 
@@ -86,7 +86,7 @@ impl KeyspaceClient {
         let map =
             Box::pin(metadata::current_map(&self.core.control, Instant::now() + TIMEOUT)).await;
         let map = map.ok_or(KeyspaceError::NotDone)?;
-        let open = selectable_databases(&map, port).filter(|&it| map.is_open(it));
+        let open = selectable_databases(&map, port).flatten();
         let clients: Vec<_> = open.map(|database| Self { database, ..self.clone() }).collect();
         merge_changes(&join_all(clients.iter().map(Self::flush)).await)
     }

@@ -81,8 +81,17 @@ impl Source<'_> {
             == [Value::Integer(0)])
     }
 
-    /// Returns true if a connection with this `INFO server`, and the same selected index, uses the same database.
-    pub(super) fn is_described_by(&self, info: &str) -> bool {
+    /// Returns true if a client of a port of this cluster uses the same database after `SELECT index`.
+    pub(super) fn is_selected_by(&self, port: Origin, index: i64) -> bool {
+        let routes = self.core.partitions.routing.load();
+        let other = i32::try_from(index).ok().and_then(Database::with_index);
+        other.is_some_and(|it| {
+            routes.database(port, it) == routes.database(self.origin, self.selected)
+        })
+    }
+
+    /// Returns true if a connection with this `INFO server`, and this selected index, uses the same database.
+    pub(super) fn is_described_by(&self, info: &str, index: i64) -> bool {
         let field = |name: &str| info.lines().find_map(|line| line.strip_prefix(name));
         let origin =
             if field("redis_mode:") == Some("cluster") { Origin::Cluster } else { Origin::AnyKey };
@@ -91,8 +100,7 @@ impl Source<'_> {
             .cluster_map()
             .zip(field("run_id:"))
             .is_some_and(|(map, id)| map.members.keys().any(|&node| hex_of(node) == id));
-        is_member
-            && routes.database(origin, self.selected) == routes.database(self.origin, self.selected)
+        is_member && self.is_selected_by(origin, index)
     }
 
     fn command(&self, name: &str, key: &[u8]) -> OwnedCommand {

@@ -9,6 +9,7 @@ use scatterhoard_resp::{Args, Encoder, Protocol, ReplyLimits, Value};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{MigrateError, Source};
+use crate::origin::Origin;
 
 /// Limits the timeout of a client: nothing else ends the wait if the client disconnects.
 const TARGET_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
@@ -53,10 +54,11 @@ impl Target {
         target.receive_ok().await?;
         // A key that replaces itself would undo concurrent writes. Addresses do not identify a node behind a proxy. If
         // `INFO` is denied, the key is still not deleted, because `RESTORE` changes it.
-        if migration.database == i64::from(source.selected.index()) {
+        let ports = [Origin::AnyKey, Origin::Cluster];
+        if ports.into_iter().any(|port| source.is_selected_by(port, migration.database)) {
             target.send_command(&[b"INFO", b"server"]).await?;
             if let Value::Bulk(info) = target.receive().await?
-                && source.is_described_by(&String::from_utf8_lossy(&info))
+                && source.is_described_by(&String::from_utf8_lossy(&info), migration.database)
             {
                 return Err(MigrateError::SameDatabase);
             }

@@ -7,6 +7,7 @@ use scatterhoard_resp::Encoder;
 use scatterhoard_store::Usage;
 
 use crate::control::memory_usage::MemoryUsage;
+use crate::origin::Origin;
 use crate::server::context::ServerContext;
 
 pub(super) fn put_memory_stats(core: &ServerContext, reply: &mut Encoder<'_>) {
@@ -70,7 +71,8 @@ fn usage_by_database(core: &ServerContext) -> BTreeMap<u8, Usage> {
     let mut databases = BTreeMap::<_, Usage>::new();
     for partition in core.partitions.routing.load().all_local() {
         let usage = partition.store.lock().usage();
-        let sum = databases.entry(partition.id.database().index()).or_default();
+        let number = core.shared.database_number(Origin::AnyKey, partition.id.database());
+        let sum = databases.entry(number).or_default();
         sum.keys_count += usage.keys_count;
         sum.bytes += usage.bytes;
     }

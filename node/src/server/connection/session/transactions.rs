@@ -49,7 +49,7 @@ impl Session {
         let database = self.batch.resolve(selected);
         let error = command.and_then(|command| {
             let is_out_of_memory = || spec.needs_memory() && self.lacks_memory(database, command);
-            let error = self.routing_error(database, command);
+            let error = self.routing_error(selected, command);
             error.or_else(|| is_out_of_memory().then_some(ErrorReply::OutOfMemory))
         });
         if let Some(error) = error {
@@ -69,14 +69,15 @@ impl Session {
             Some(_) | None => {}
         }
         let limits = self.control.limits();
-        match self.control.transaction.queue(database, owned, limits) {
+        match self.control.transaction.queue(selected, database, owned, limits) {
             Ok(()) => self.batch.put_ready(range, |out| out.simple("QUEUED")),
             Err(error) => self.reject(args, range, &error),
         }
     }
 
     /// As in Redis Cluster, each command is checked when it is queued, and all together by `EXEC`.
-    fn routing_error(&self, database: Database, command: &Command<'_>) -> Option<ErrorReply> {
+    fn routing_error(&self, selected: Database, command: &Command<'_>) -> Option<ErrorReply> {
+        let database = self.batch.resolve(selected);
         let keys = database
             .is_sharded()
             .then(|| keys_in_transaction(command))
@@ -84,7 +85,7 @@ impl Session {
         let core = self.control.core();
         match slot_of_keys(keys.into_iter()) {
             Err(CrossSlot) => Some(ErrorReply::CrossSlot),
-            Ok(_) if self.control.client().origin != Origin::Cluster => None,
+            Ok(_) if self.control.client().origin.in_database(selected) != Origin::Cluster => None,
             Ok(slot) => match core.route(DatabaseSlot { database, slot }) {
                 Route::Remote { node, .. } => Some(core.moved(slot, node)),
                 Route::Local(_) | Route::Electing | Route::Down | Route::Absent => None,
@@ -153,7 +154,7 @@ impl Session {
         let mut has_failed = matches!(kind, ReplyKind::Error(kind) if kind != ErrorKind::Moved);
         if let Some(Value::Array(tokens)) = crate::peer::forward::decode_reply(&self.out[before..])
         {
-            let database = self.batch.resolve(self.control.database());
+            let database = self.control.database();
             let limits = self.control.limits();
             let added = words[1..].iter().zip(&tokens).try_for_each(|(key, token)| {
                 let token = if let Value::Bulk(token) = token { &token[..] } else { &[] };
@@ -194,7 +195,7 @@ impl Session {
             self.reject(Args::from(&[&b"EXEC"[..]]), range, &error);
             return NextAction::Continue;
         }
-        let selected = self.batch.resolve(self.control.database());
+        let selected = self.control.database();
         let (request, database) =
             (transaction.take_request(user), transaction.database.unwrap_or(selected));
         if transaction.local_commands.is_empty()

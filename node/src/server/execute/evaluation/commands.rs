@@ -26,7 +26,7 @@ const NOT_ALLOWED: CommandError =
 
 const NOT_ATOMIC: CommandError = CommandError::Unsupported(
     "this command needs several partitions, so it cannot be a part of an atomic operation. KEYS, SCAN, DBSIZE, \
-     RANDOMKEY and FLUSHDB can in databases 1 to 15",
+     RANDOMKEY and FLUSHDB can in unsharded databases",
 );
 
 /// Checks that a keyspace command can be a part of a script or a transaction in this database.
@@ -68,7 +68,7 @@ impl Evaluator<'_> {
             Command::Read(read) if !Overlay::supports_read(read) => encode_error(out, &NOT_ALLOWED),
             Command::Read(read) => self.read(read, out)?,
             Command::Write(write) if Overlay::supports(write) => self.write(write, out)?,
-            Command::Database(command) => match command.within(database) {
+            Command::Database(command) => match command.within(self.selected()) {
                 Ok(Some(write)) => self.write(&write, out)?,
                 Ok(None) => out.ok(),
                 Err(error) => encode_error(out, &error),
@@ -90,6 +90,12 @@ impl Evaluator<'_> {
             | Command::Server(_) => encode_error(out, &NOT_ALLOWED),
         }
         Ok(())
+    }
+
+    /// The database of the partition, as the client has selected it.
+    pub(super) fn selected(&self) -> Database {
+        let number = self.core.shared.database_number(self.origin, self.partition.id.database());
+        Database::with_index(number.into()).expect("a map has only valid numbers")
     }
 
     fn serve_node(&self, command: &ServerCommand<'_>, out: &mut Encoder<'_>) -> bool {
@@ -175,7 +181,7 @@ impl Evaluator<'_> {
                 out.bulk(message)
             }
             SessionCommand::Select { database }
-                if database == i32::from(self.partition.id.database().index()) =>
+                if database == i32::from(self.selected().index()) =>
             {
                 out.ok()
             }

@@ -122,8 +122,7 @@ impl Evaluator<'_> {
             && self.monitor_lines.len() < MONITORED_BYTES_MAX
             && let Some(spec) = resolve_name(args)
         {
-            let (time, database) =
-                (self.core.shared.wall.now(), self.partition.id.database().index());
+            let (time, database) = (self.core.shared.wall.now(), self.selected().index());
             write_monitor_line(
                 &mut self.monitor_lines,
                 &MonitorHead { time, database, source: &"lua" },

@@ -1,0 +1,52 @@
+//! `hoard shard`: shows or sets the number of the sharded database on the any-key port.
+
+use std::process::ExitCode;
+
+use anyhow::bail;
+use scatterhoard_api::DatabaseSettings;
+
+use crate::admin;
+use crate::admin::follow::earlier_release;
+use crate::args::ShardArgs;
+use crate::print_text;
+use crate::remote::http_client::{HttpClient, HttpResponse};
+
+const PATH: &str = "/api/database-settings";
+
+pub(crate) fn run(args: &ShardArgs) -> anyhow::Result<ExitCode> {
+    let client = &HttpClient::new(&args.admin)?;
+    let text_of = |response: HttpResponse| match response.status {
+        200..300 => Ok(response.text),
+        404 => bail!(earlier_release(client)),
+        _ => admin::response_error(client, &response),
+    };
+    if let Some(database) = args.database {
+        let mut path = format!("{PATH}?sharded_database={}", database.into_number::<u8>());
+        path.extend(args.divide_plain_multi.iter().map(|it| format!("&divide_plain_multi={it}")));
+        path.extend(args.yes.then_some("&confirm=true"));
+        text_of(admin::post_computed(client, &path)?)?;
+    }
+    let settings = admin::decode(&text_of(admin::get(client, PATH)?)?, |_| {})?;
+    print_text(&describe(&settings));
+    Ok(ExitCode::SUCCESS)
+}
+
+fn describe(settings: &DatabaseSettings) -> String {
+    let Some(number) = settings.sharded_database else {
+        return "the any-key port has no sharded database; `hoard shard N` adds one\n".to_owned();
+    };
+    let transactions = match settings.divide_plain_multi {
+        true => {
+            "a MULTI that only sets, deletes or reads strings is divided, and not atomic (divide-plain-multi yes)"
+        }
+        false => {
+            "every MULTI gets -CROSSSLOT, also set_many of cache libraries (divide-plain-multi no)"
+        }
+    };
+    format!(
+        "database {number} is sharded: it grows with the cluster. There, for keys in several slots:\n\
+         - MSET, MGET, DEL and FLUSHDB are not atomic, and a pipeline keeps its order only within a partition\n\
+         - {transactions}\n\
+         - scripts and other atomic operations get -CROSSSLOT, so keep job queues in another database\n"
+    )
+}
