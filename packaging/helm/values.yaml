@@ -27,6 +27,14 @@ cluster:
   # wait or continue: whether a partition without its majority gives up the last writes of an absent node.
   # `CONFIG SET lost-majority` changes it in a running cluster.
   lostMajority: wait
+  # Databases whose keys are never evicted, such as [0] for job queues. A running cluster adds new ones, but only
+  # `CONFIG SET noeviction-databases` removes one.
+  noevictionDatabases: []
+  # With `standalone`: the database, 1 to 15, that is spread over all nodes. A running cluster needs `hoard shard`.
+  shardedDatabase: null
+  # true or false: accept a MULTI with keys in several slots if it only sets, deletes or reads strings. It is then not
+  # atomic. Default: true with shardedDatabase. `CONFIG SET divide-plain-multi` changes it in a running cluster.
+  dividePlainMulti: null
 
 # Behave as a single Redis: port 6379 serves all keys, and transactions and scripts may use any keys.
 # It cannot change later.

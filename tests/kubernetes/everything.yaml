@@ -2,7 +2,13 @@
 image: {repository: "registry.example.com:5000/hoard", tag: "1.10"}
 imagePullSecrets: [{name: registry}]
 replicaCount: 7
-cluster: {replicas: 5, minReplicas: 3, lostMajority: continue}
+cluster:
+  replicas: 5
+  minReplicas: 3
+  lostMajority: continue
+  noevictionDatabases: [0, 2]
+  shardedDatabase: 1
+  dividePlainMulti: false
 standalone: true
 resources: {limits: {memory: 7.5Gi}}
 maxmemoryPolicy: noeviction

@@ -315,6 +315,35 @@ class ChartTest(unittest.TestCase):
             variables = self.node_environment(render(f"--set=cluster.lostMajority={value}"))
             self.assertEqual(variables.get("HOARD_LOST_MAJORITY"), expected)
 
+    def test_the_settings_of_databases_become_variables(self) -> None:
+        names = ["HOARD_NOEVICTION_DATABASES", "HOARD_SHARDED_DATABASE", "HOARD_DIVIDE_PLAIN_MULTI"]
+        for argument, expected in {
+            "--set=cluster.dividePlainMulti=false": [None, None, None],
+            "--set=cluster.dividePlainMulti=true,cluster.noevictionDatabases={0}": ["0", None, "yes"],
+            "--set=standalone=true,cluster.shardedDatabase=15": [None, "15", "yes"],
+            f"--values={EVERYTHING}": ["0,2", "1", "no"],
+        }.items():
+            variables = {it["name"]: it.get("value") for it in find_all(stateful_set(render(argument)), "env")[0]}
+            self.assertEqual([variables.get(name) for name in names], expected)
+
+    def test_changes_of_databases_that_a_cluster_ignores_are_stopped(self) -> None:
+        chart = shutil.copytree(CHART, self.folder / "chart")
+        for name, old, new, expected in [
+            ("SHARDED_DATABASE", None, "1", "hoard shard 1 --divide-plain-multi no"),
+            ("SHARDED_DATABASE", "1", None, "keeps the number 1"),
+            ("DIVIDE_PLAIN_MULTI", "yes", None, "CONFIG SET divide-plain-multi no"),
+            ("NOEVICTION_DATABASES", "0,2", "0", "CONFIG SET noeviction-databases 0"),
+            ("NOEVICTION_DATABASES", "2", "0,2", "^$"),
+            ("NOEVICTION_DATABASES", None, None, "^$"),
+        ]:
+            check = {"name": "cache", "kubectl": "kubectl", "refused": [], "unconfirmed": []}
+            check |= {key: {f"HOARD_{name}": it} if it else {} for key, it in {"oldEnv": old, "newEnv": new}.items()}
+            text = "{{ $it := fromJson `" + json.dumps(check) + '` }}{{ include "hoard.checkDatabases" $it }}'
+            text += "kind: Check\nmetadata: {name: check}\nresult: {{ toJson $it }}"
+            (chart / "templates/check.yaml").write_text(text)
+            result = render(chart=chart)["Check/check"]["result"]
+            self.assertRegex("".join(result["refused"] + result["unconfirmed"]), expected)
+
     def test_the_state_directory_of_the_image_outlives_a_container(self) -> None:
         directory = re.search(r"HOARD_STATE_DIR=(\S+)", (ROOT / "Dockerfile").read_text())[1]
         (pod,) = pod_templates(render("--set=persistence.enabled=false"))
@@ -329,6 +358,10 @@ class ChartTest(unittest.TestCase):
             "replicaCount=1": "set cluster.minReplicas=1",
             "cluster.replicas=1": "set cluster.minReplicas=1",
             "cluster.lostMajority=always": "lostMajority",
+            "cluster.shardedDatabase=1": "needs standalone=true",
+            "cluster.shardedDatabase=0,standalone=true": "shardedDatabase",
+            "cluster.noevictionDatabases={16}": "noevictionDatabases",
+            "cluster.dividePlainMulti=no": "dividePlainMulti",
             "maxmemoryPolicy=lru": "maxmemoryPolicy",
             "resources.limits.memory=2gb": "memory",
             "resources.limits.memory=256Mi": "Set at least 320Mi",

@@ -152,6 +152,7 @@
 {{- if not (deepEqual .oldEnv.HOARD_LOST_MAJORITY .newEnv.HOARD_LOST_MAJORITY) }}
   {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores cluster.lostMajority. First send with a Redis client:\n\n  CONFIG SET lost-majority %v" (.newEnv.HOARD_LOST_MAJORITY | default "wait"))) }}
 {{- end }}
+{{- include "hoard.checkDatabases" . }}
 {{- if not (deepEqual .oldEnv.HOARD_PARTITIONS .newEnv.HOARD_PARTITIONS) }}
   {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores HOARD_PARTITIONS. First run:\n\n  %s partitions %v" $hoard (.newEnv.HOARD_PARTITIONS | default "auto"))) }}
 {{- end }}
@@ -169,6 +170,25 @@
 {{- end }}
 {{- if and (not .oldEnv.HOARD_TLS) (eq (toString .newEnv.HOARD_TLS) "required") }}
   {{- include "hoard.askToConfirm" (list . "Required TLS locks out the present clients. To avoid that, set tls.mode=optional until all of them use TLS.") }}
+{{- end }}
+{{- end }}
+
+{{- define "hoard.checkDatabases" -}}
+{{- $divides := .newEnv.HOARD_DIVIDE_PLAIN_MULTI | default "no" }}
+{{- if not (deepEqual .oldEnv.HOARD_SHARDED_DATABASE .newEnv.HOARD_SHARDED_DATABASE) }}
+  {{- if .oldEnv.HOARD_SHARDED_DATABASE }}
+    {{- include "hoard.refuse" (list . (printf "cluster.shardedDatabase cannot change: the sharded database keeps the number %v." .oldEnv.HOARD_SHARDED_DATABASE)) }}
+  {{- else }}
+    {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores cluster.shardedDatabase. First run:\n\n  %s exec %s-0 -- hoard shard %v --divide-plain-multi %v" .kubectl .name .newEnv.HOARD_SHARDED_DATABASE $divides)) }}
+  {{- end }}
+{{- else if not (deepEqual (.oldEnv.HOARD_DIVIDE_PLAIN_MULTI | default "no") $divides) }}
+  {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores cluster.dividePlainMulti. First send with a Redis client:\n\n  CONFIG SET divide-plain-multi %v" $divides)) }}
+{{- end }}
+{{- $protected := .newEnv.HOARD_NOEVICTION_DATABASES | default "none" | toString }}
+{{- $removed := .oldEnv.HOARD_NOEVICTION_DATABASES | default "" | toString | splitList "," | compact }}
+{{- range splitList "," $protected }}{{ $removed = without $removed . }}{{ end }}
+{{- if $removed }}
+  {{- include "hoard.askToConfirm" (list . (printf "A running cluster keeps protecting the databases that are removed from cluster.noevictionDatabases. When this upgrade has replaced all pods, send with a Redis client:\n\n  CONFIG SET noeviction-databases %s" $protected)) }}
 {{- end }}
 {{- end }}
 

@@ -18,6 +18,10 @@
   {{- $errors = append $errors (printf "cluster.minReplicas is above replicaCount or cluster.replicas, so no write would be accepted. Raise these, or set cluster.minReplicas=%d." $minimumMax) }}
 {{- end }}
 
+{{- if and $values.cluster.shardedDatabase (not $values.standalone) }}
+  {{- $errors = append $errors "cluster.shardedDatabase needs standalone=true: otherwise database 0 is the sharded one." }}
+{{- end }}
+
 {{- $maxmemory := include "hoard.maxmemory" . | int }}
 {{- if lt $maxmemory 32 }}
   {{- $errors = append $errors "resources.limits.memory leaves too little for keys: the process itself needs 256Mi. Set at least 320Mi." }}

@@ -36,6 +36,15 @@
 {{- if eq (.Values.cluster.lostMajority | default "wait") "continue" }}
 - {name: HOARD_LOST_MAJORITY, value: continue}
 {{- end }}
+{{- with .Values.cluster.noevictionDatabases }}
+- {name: HOARD_NOEVICTION_DATABASES, value: {{ join "," . | quote }}}
+{{- end }}
+{{- with .Values.cluster.shardedDatabase }}
+- {name: HOARD_SHARDED_DATABASE, value: {{ quote . }}}
+{{- end }}
+{{- if or .Values.cluster.shardedDatabase .Values.cluster.dividePlainMulti }}
+- {name: HOARD_DIVIDE_PLAIN_MULTI, value: {{ eq (toString .Values.cluster.dividePlainMulti) "false" | ternary "no" "yes" | quote }}}
+{{- end }}
 - {name: HOARD_MAXMEMORY, value: "{{ include "hoard.maxmemory" . }}mb"}
 - {name: HOARD_MAXMEMORY_POLICY, value: {{ .Values.maxmemoryPolicy | quote }}}
 {{- if or .Values.users.acl .Values.users.existingSecret }}
