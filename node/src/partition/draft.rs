@@ -138,8 +138,12 @@ impl Draft {
             let mut entry = std::mem::take(&mut self.entry);
             entry.truncate(size.bytes);
             let (weight, is_sending_snapshot) = (size.weight, self.is_sending_snapshot);
-            *self =
-                Self { weight, is_sending_snapshot, ..Self::new(Arc::clone(&self.store), entry) };
+            *self = Self {
+                weight,
+                is_sending_snapshot,
+                no_touch: self.no_touch,
+                ..Self::new(Arc::clone(&self.store), entry)
+            };
         }
     }
 

@@ -194,6 +194,11 @@ impl ServerContext {
         }
     }
 
+    /// The setting `divide-plain-multi` of the cluster.
+    pub(crate) fn divides_plain_multi(&self) -> bool {
+        self.shared.cluster_map.newest().is_some_and(|map| map.databases.divides_plain_multi)
+    }
+
     /// The `MOVED` redirection of a cluster client to the node that serves a slot.
     pub(crate) fn moved(&self, slot: Slot, node: NodeId) -> ErrorReply {
         let map = self.shared.cluster_map.newest();

@@ -11,6 +11,13 @@ use crate::outcome::{ErrorKind, ReplyKind};
 use crate::partition::admission::Rejection;
 use crate::server::buffer::BudgetExceeded;
 
+const NOT_DIVIDED: &str = "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an \
+    unsharded database. If the transaction need not be atomic, as in a cache: CONFIG SET divide-plain-multi yes";
+
+const NOT_PLAIN: &str = "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an \
+    unsharded database. divide-plain-multi covers only transactions without WATCH and conditions that either set, \
+    expire and delete keys, or read strings";
+
 /// Reason why a command was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorReply {
@@ -24,6 +31,10 @@ pub(crate) enum ErrorReply {
     ClusterDown,
     /// The keys are in several slots. No effect.
     CrossSlot,
+    /// The same for a transaction that `divide-plain-multi` would divide.
+    NotDivided,
+    /// The same for a transaction that it does not divide.
+    NotPlain,
     /// A long script blocks the writes of the partition. No effect.
     Busy,
     /// The partition has fewer replicas than the cluster requires. No effect.
@@ -70,6 +81,8 @@ impl ErrorReply {
             Self::OutOfMemory => ErrorKind::OutOfMemory,
             Self::InDoubt => ErrorKind::InDoubt,
             Self::CrossSlot
+            | Self::NotDivided
+            | Self::NotPlain
             | Self::NeedsUpgrade(_)
             | Self::ScanOutdated
             | Self::ReplyTooBig
@@ -85,8 +98,10 @@ pub(crate) fn put_error_reply(out: &mut Encoder<'_>, error: &ErrorReply) {
         ErrorReply::Moved { slot, to } => out.error("MOVED", format_args!("{slot} {to}")),
         ErrorReply::ClusterDown => out.error("CLUSTERDOWN", "Hash slot not served"),
         ErrorReply::CrossSlot => {
-            out.error("CROSSSLOT", "Keys in request don't hash to the same slot. Give them a common {hash tag}, or SELECT 1");
+            out.error("CROSSSLOT", "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an unsharded database (by default, SELECT 1)");
         }
+        ErrorReply::NotDivided => out.error("CROSSSLOT", NOT_DIVIDED),
+        ErrorReply::NotPlain => out.error("CROSSSLOT", NOT_PLAIN),
         ErrorReply::Busy => {
             out.error(
                 "BUSY",

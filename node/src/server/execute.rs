@@ -8,6 +8,7 @@ pub(crate) mod long_reads;
 pub(crate) mod long_replies;
 pub(crate) mod long_runs;
 pub(crate) mod order;
+pub(crate) mod plain;
 pub(crate) mod reply_size;
 pub(crate) mod result;
 pub(crate) mod round;

@@ -7,6 +7,7 @@
 mod broken_links;
 mod combined;
 mod delays;
+mod divided;
 mod faults;
 mod few_copies;
 mod lasting;

@@ -2,6 +2,7 @@
 //! their [costs].
 
 mod costs;
+mod divided;
 
 use std::time::Duration;
 

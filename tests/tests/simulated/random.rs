@@ -125,6 +125,9 @@ const PLANNED: &[&str] = &[
     "pipelines received behind unread replies",
     "pipelines with a command in doubt",
     "pipelines with OOM",
+    "plain transactions that write",
+    "plain transactions that read",
+    "scripts rolled back",
 ];
 
 /// Events that occur in every run.

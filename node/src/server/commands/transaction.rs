@@ -3,6 +3,8 @@
 //! `EXEC` becomes one [`JobRequest`], with the tokens of the watched keys and all commands on data. So no
 //! retry and no other node can execute a part of it. Commands about the connection or the node, such as `SELECT` or
 //! `CONFIG GET`, are executed by the session after that request has succeeded.
+//!
+//! The exception is a [plain](crate::server::execute::plain) transaction, which a batch may divide.
 
 use std::sync::Arc;
 
@@ -233,8 +235,9 @@ impl Transaction {
     pub(crate) fn take_request(&mut self, user: Option<ScriptUser>) -> Option<Arc<JobRequest>> {
         let (watched, commands) =
             (std::mem::take(&mut self.watched), std::mem::take(&mut self.commands));
-        (self.words_count > 0)
-            .then(|| JobRequest::new(Body::Transaction { watched, commands }, user))
+        let new =
+            if self.local_commands.is_empty() { JobRequest::divisible } else { JobRequest::new };
+        (self.words_count > 0).then(|| new(Body::Transaction { watched, commands }, user))
     }
 }
 

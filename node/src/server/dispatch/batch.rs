@@ -312,7 +312,10 @@ impl Batch {
         };
         if let (Request::Atomic(atomic), Queued::Added) = (request, queued) {
             self.round.writes_bytes += atomic.held_bytes();
-            self.keep_copy(Arc::clone(atomic), None);
+            // The pieces of a divided transaction have their own copies.
+            if self.parts.last().is_some_and(|part| part.copy.is_none()) {
+                self.keep_copy(Arc::clone(atomic), None);
+            }
         }
         queued
     }

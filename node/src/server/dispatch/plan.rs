@@ -1,8 +1,8 @@
 //! Decides how a command with keys is executed in a database.
 
 use scatterhoard_command::{
-    Command, CrossSlot, LeaseCommand, keys_of_read, keys_of_write, slot_of_keys, slot_of_read,
-    slot_of_write,
+    Command, CrossSlot, LeaseCommand, keys_in_transaction, keys_of_read, keys_of_write,
+    slot_of_keys, slot_of_read, slot_of_write,
 };
 use scatterhoard_ring::{Database, Slot};
 
@@ -34,7 +34,10 @@ impl Plan {
             (Self::CrossSlot, Request::Command(_, Command::Write(write))) => {
                 keys_of_write(write).next().map(Slot::for_key)
             }
-            (Self::CrossSlot, _) => None,
+            (Self::CrossSlot, Request::Atomic(job)) => {
+                job.commands().flat_map(keys_in_transaction).next().map(Slot::for_key)
+            }
+            (Self::CrossSlot, Request::Command(..)) => None,
         };
         slot.unwrap_or(Slot::FIRST)
     }

@@ -306,8 +306,10 @@ struct Evaluator<'e> {
     reply_bytes_max: usize,
     /// In the sharded database: the slot of the first key, which all others must share.
     slot: Option<Slot>,
-    /// True for a command of the sharded database that can be divided by its keys. They may be in any slot.
+    /// True for a request of the sharded database that can be divided by its keys. They may be in any slot.
     may_span_slots: bool,
+    /// True if a command of the current script was rejected for a key of another slot.
+    has_crossed_slots: bool,
     /// Number of executed commands with keys.
     commands_count: u64,
     /// The kind of the reply to the last write.
@@ -345,6 +347,7 @@ impl<'e> Evaluator<'e> {
             reply_bytes_max: reply_bytes_max(&job.core, job.caller.origin),
             slot: None,
             may_span_slots: false,
+            has_crossed_slots: false,
             commands_count: 0,
             write_kind: None,
             messages: Vec::new(),
@@ -520,6 +523,7 @@ impl<'e> Evaluator<'e> {
                 return Err(Abort::Redirect(slot));
             }
             if *self.slot.get_or_insert(slot) != slot {
+                self.has_crossed_slots = true;
                 put_error_reply(out, &ErrorReply::CrossSlot);
                 return Ok(false);
             }

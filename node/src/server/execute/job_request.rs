@@ -13,6 +13,7 @@ use scatterhoard_resp::{Args, Encoder};
 use scatterhoard_ring::Slot;
 use scatterhoard_store::UnixMillis;
 
+use super::plain;
 use super::script_user::ScriptUser;
 use crate::clock::WallClock as _;
 use crate::server::buffer::BudgetShare;
@@ -54,6 +55,8 @@ pub(crate) struct JobRequest {
     pub(crate) body: Body,
     /// `None`: its scripts have all permissions.
     pub(crate) user: Option<ScriptUser>,
+    /// Set for a [plain] transaction with keys in several slots: the effect of all its commands.
+    pub(crate) divided_effect: Option<Effect>,
     /// Counts the commands of a transaction that has arrived whole. A session counts those that it has queued.
     _share: Option<BudgetShare>,
 }
@@ -93,7 +96,13 @@ impl WatchedKey {
 
 impl JobRequest {
     pub(crate) fn new(body: Body, user: Option<ScriptUser>) -> Arc<Self> {
-        Arc::new(Self { routing: None, body, user, _share: None })
+        Arc::new(Self { routing: None, body, user, divided_effect: None, _share: None })
+    }
+
+    /// As [`Self::new`], for a transaction that may be divided if it is plain.
+    pub(crate) fn divisible(body: Body, user: Option<ScriptUser>) -> Arc<Self> {
+        let divided_effect = plain::effect_across_slots(&body);
+        Arc::new(Self { routing: None, body, user, divided_effect, _share: None })
     }
 
     /// Copies a request that was parsed as this command. Other tasks run while a large one is copied.
@@ -116,7 +125,9 @@ impl JobRequest {
         };
         let scripts = scripts.iter().map(|source| source.to_vec()).collect();
         let routing = Some(Routing { slot: *slot, scripts });
-        Ok(Arc::new(Self { routing, user, ..Self::copy(core, args, inner.as_ref()).await? }))
+        let copy = Self::copy(core, args, inner.as_ref()).await?;
+        // Its keys are not compared with the slots of its partition before the evaluation.
+        Ok(Arc::new(Self { routing, user, divided_effect: None, ..copy }))
     }
 
     /// `command` is `None` if the request is no script or transaction.
@@ -131,7 +142,13 @@ impl JobRequest {
                 Some(AtomicCommand::Script(call)) => OwnedCommand::of_script(args, call),
                 Some(_) | None => OwnedCommand::parse(args, now),
             });
-            return Ok(Self { routing: None, body, user: None, _share: None });
+            return Ok(Self {
+                routing: None,
+                body,
+                user: None,
+                divided_effect: None,
+                _share: None,
+            });
         };
         // A parsed command is many times larger than a short request.
         let mut share = BudgetShare::new(&core.clients.buffers);
@@ -146,12 +163,9 @@ impl JobRequest {
             commands.extend(slice.iter().map(|words| OwnedCommand::parse(Args::from(words), now)));
         }
         let watched = watched.iter().map(|&(key, token)| WatchedKey::new(key, token)).collect();
-        Ok(Self {
-            routing: None,
-            body: Body::Transaction { watched, commands },
-            user: None,
-            _share: Some(share),
-        })
+        let body = Body::Transaction { watched, commands };
+        let divided_effect = plain::effect_across_slots(&body);
+        Ok(Self { routing: None, body, user: None, divided_effect, _share: Some(share) })
     }
 
     /// Copies a command with keys.
@@ -167,20 +181,20 @@ impl JobRequest {
         }
     }
 
-    /// Returns true for a script or a transaction that has not come as `HOARD.ROUTE`.
+    /// Returns true for a script or a transaction that has not come as `HOARD.ROUTE`, and may need that.
     pub(crate) fn may_be_routed(&self) -> bool {
         match self.single() {
             Some((_, command)) => matches!(command, Command::Atomic(AtomicCommand::Script(_))),
-            None => self.routing.is_none(),
+            None => self.routing.is_none() && self.divided_effect.is_none(),
         }
     }
 
-    /// Returns true for a command with several keys that do not depend on each other.
+    /// Returns true for a command or a transaction with several keys that do not depend on each other.
     pub(crate) fn is_divisible(&self) -> bool {
         match self.single() {
             Some((_, Command::Read(read))) => read.division().is_some(),
             Some((_, Command::Write(write))) => write.division().is_some(),
-            Some(_) | None => false,
+            Some(_) | None => self.divided_effect.is_some(),
         }
     }
 
@@ -193,6 +207,11 @@ impl JobRequest {
 
     pub(crate) fn watched_keys(&self) -> impl Iterator<Item = &[u8]> {
         self.parts().0.iter().map(|watched| &watched.key[..])
+    }
+
+    /// All commands, with their words.
+    pub(crate) fn owned_commands(&self) -> &[OwnedCommand] {
+        self.parts().1
     }
 
     /// The valid commands.

@@ -21,7 +21,7 @@ use scatterhoard_check::serializable::{Completion, Key, Step, Token, Transaction
 use scatterhoard_ring::Slot;
 
 use super::workload::{Phase, WorkloadState};
-use super::{CLIENTS_FIRST, RandomRun};
+use super::{CLIENTS_FIRST, RandomRun, divided};
 use crate::sim::transaction_transport::SimTransport;
 use crate::sim::{Port, Task};
 
@@ -74,6 +74,8 @@ enum Item {
 struct PipelineClient {
     number: u32,
     port: Port,
+    /// True if it sends the replacements of [`divided`], too.
+    divides: bool,
     transport: SimTransport,
     rng: StdRng,
     workload: Rc<RefCell<PipelineWorkload>>,
@@ -101,6 +103,7 @@ impl RandomRun {
             let client = PipelineClient {
                 number,
                 port,
+                divides: port == Port::AnyKey && self.plan.config.divide_plain_multi,
                 transport: SimTransport::new(&self.cluster, port),
                 rng: StdRng::seed_from_u64(seed ^ (u64::from(number + 1) << 48)),
                 workload: Rc::clone(&workload),
@@ -243,9 +246,16 @@ impl PipelineClient {
         Step::Append(key, self.workload.borrow_mut().next_token())
     }
 
+    fn draw_commands(&mut self, item: &Item) -> Vec<Vec<String>> {
+        let commands = item.commands();
+        let share = if matches!(item, Item::Atomic(_)) { 0.2 } else { 0.7 };
+        let is_replaced = self.divides && self.rng.random_bool(share);
+        is_replaced.then(|| divided::replace(&commands[0])).flatten().unwrap_or(commands)
+    }
+
     /// Sends a pipeline, and records it. Returns true if a command with keys is done.
     async fn execute(&mut self, items: Vec<Item>) -> bool {
-        let commands: Vec<_> = items.iter().map(Item::commands).collect();
+        let commands: Vec<_> = items.iter().map(|it| self.draw_commands(it)).collect();
         let invoked = self.transport.now().as_micros() as u64;
         let replies = self.exchange(&commands.concat()).await;
         let mut rest = replies.as_deref();
@@ -253,7 +263,13 @@ impl PipelineClient {
         for (item, commands) in items.iter().zip(&commands) {
             let own = rest.as_mut().and_then(|rest| rest.split_off(..commands.len()));
             let outcome = own.map_or(Completion::Unknown, |own| {
-                let outcome = self.parse_outcome(item, own);
+                let outcome = if *commands == item.commands() {
+                    self.parse_outcome(item, own)
+                } else {
+                    let (reply, event) = divided::restore(own);
+                    self.workload.borrow_mut().events.extend(event.map(str::to_owned));
+                    self.parse_outcome(item, &[reply])
+                };
                 outcome.unwrap_or_else(|| panic!("{WrongReply} {own:?} to {commands:?}"))
             });
             let part = |(steps, outcome)| {

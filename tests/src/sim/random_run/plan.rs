@@ -83,6 +83,9 @@ impl Plan {
         let points =
             [Failpoint::BeforeSealReport, Failpoint::BeforeChildren, Failpoint::BeforeMapChange];
         let can_change = Feature::ReplicaChanges.version() <= config.cluster_version_max;
+        let can_divide = Feature::DatabaseSettings.version() <= config.cluster_version_max;
+        config.divide_plain_multi =
+            settings.draw_valid("divide", &[(true, 1), (false, 1)], |it| !it || can_divide);
         let changes = [(true, 1), (false, 3)];
         let can_shard = config.any_key_database_0 == Sharding::Unsharded;
         Self {

@@ -17,7 +17,7 @@ async fn nothing_of_a_failed_transaction_is_executed() {
             ("INCR n", QUEUED),
             ("EXEC", ABORTED),
         ],
-        &[("MGET a b", CROSS_SLOT), ("INCR n", QUEUED), ("EXEC", ABORTED)],
+        &[("SINTER a b", CROSS_SLOT), ("INCR n", QUEUED), ("EXEC", ABORTED)],
         &[("HOARD.WAIT n 1", "-ERR Command not allowed inside a transaction"), ("EXEC", ABORTED)],
         &[("SAVE", "-ERR Command not allowed inside a transaction"), ("EXEC", ABORTED)],
         &[("INCR other", QUEUED), ("EXEC", CROSS_SLOT)],

@@ -18,6 +18,7 @@ use crate::server::context::Route;
 use crate::server::dispatch;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::job_request::{JobRequest, Request};
+use crate::server::execute::plain;
 use crate::server::execute::script_user::ScriptUser;
 use crate::users::Context;
 
@@ -50,6 +51,7 @@ impl Session {
         let error = command.and_then(|command| {
             let is_out_of_memory = || spec.needs_memory() && self.lacks_memory(database, command);
             let error = self.routing_error(selected, command);
+            let error = error.and_then(|it| self.unless_divided(it, selected, &owned));
             error.or_else(|| is_out_of_memory().then_some(ErrorReply::OutOfMemory))
         });
         if let Some(error) = error {
@@ -93,11 +95,26 @@ impl Session {
         }
     }
 
+    /// Leaves the decision about a command with keys in several slots to `EXEC`, if that may divide it.
+    fn unless_divided(
+        &self,
+        error: ErrorReply,
+        selected: Database,
+        owned: &OwnedCommand,
+    ) -> Option<ErrorReply> {
+        let is_any_key = self.control.client().origin.in_database(selected) == Origin::AnyKey;
+        if error != ErrorReply::CrossSlot || !is_any_key || plain::effect_of(owned).is_none() {
+            return Some(error);
+        }
+        let map = self.control.core().shared.cluster_map.newest()?;
+        (!map.databases.divides_plain_multi).then_some(ErrorReply::NotDivided)
+    }
+
     /// Returns true if this node is full and would execute the command. Other leaders check their memory at `EXEC`.
     fn lacks_memory(&self, database: Database, command: &Command<'_>) -> bool {
         let core = self.control.core();
         core.partitions.memory.is_full() && {
-            let slot = slot_of_keys(keys_in_transaction(command).into_iter());
+            let slot = keys_in_transaction(command).first().map(|key| Slot::for_key(key));
             let route = core.route(DatabaseSlot { database, slot: slot.unwrap_or(Slot::FIRST) });
             matches!(route, Route::Local(_) | Route::Absent)
         }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use scatterhoard_command::{Command, keys_of_write};
+use scatterhoard_command::{Command, keys_in_transaction, keys_of_write};
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_ring::{DatabaseSlot, NodeId, PartitionId, Slot};
 
@@ -104,7 +104,10 @@ impl Batch {
     /// A script may write any key of its slot. Its leader gets that slot if it has no keys, and the source code of its
     /// scripts with a retry.
     fn forward_job(&mut self, lane: usize, slot: Slot, job: &JobRequest) -> PartKind {
-        if job.effect() == Effect::Writes {
+        if job.divided_effect == Some(Effect::Writes) {
+            let keys = job.commands().flat_map(keys_in_transaction);
+            self.guard.add_keys(self.lanes[lane].partition, keys);
+        } else if job.divided_effect.is_none() && job.effect() == Effect::Writes {
             let first_slot = || job.keys().first().map(|key| Slot::for_key(key));
             self.guard.add_slot(self.lanes[lane].partition, first_slot);
         }

@@ -1,15 +1,21 @@
 //! Commands with keys in several slots of the sharded database, on the any-key port: divides them into one piece for each
-//! partition, and merges the replies. Each piece is atomic, the whole command is not.
+//! partition, and merges the replies. Each piece is atomic, the whole command is not. The same holds for a plain
+//! [transaction].
 //!
 //! A write is a fence, so that a later command for another partition cannot overtake one of its pieces.
 
+mod transaction;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
-use scatterhoard_command::{Command, Keys, keys_of_read, keys_of_write};
+use scatterhoard_command::{
+    Command, Keys, OwnedCommand, keys_in_transaction, keys_of_read, keys_of_write,
+};
 use scatterhoard_resp::{Args, Encoder, Protocol, reply_length};
 use scatterhoard_ring::{DatabaseSlot, Feature, Slot, SlotRange};
-use scatterhoard_store::{Division, MANY_KEYS_COUNT, Reply};
+use scatterhoard_store::{Division, MANY_KEYS_COUNT, Reply, UnixMillis};
 
 use super::{Batch, Intake, PartKind, Queued};
 use crate::origin::Origin;
@@ -18,7 +24,7 @@ use crate::partition::routing_table::RoutingTable;
 use crate::peer::forward::reply_of;
 use crate::server::dispatch::plan::{Plan, plan_request};
 use crate::server::errors::ErrorReply;
-use crate::server::execute::job_request::{JobRequest, Request};
+use crate::server::execute::job_request::{Body, JobRequest, Request};
 use crate::server::execute::result::CommandResult;
 use crate::server::execute::run::Execution;
 use crate::server::request::Effect;
@@ -36,11 +42,22 @@ pub(super) struct Piece {
 }
 
 /// The reply to a command, from those to its pieces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum Shape {
     Sum,
     Items,
     Ok,
+    /// A command of a transaction that has one key.
+    Undivided,
+    /// The commands of a transaction, each with the place of its first key.
+    Commands(Arc<[(Shape, u32)]>),
+}
+
+/// The request of a piece, with a slot of its partition.
+struct PieceRequest {
+    slot: Slot,
+    places: Vec<u32>,
+    copy: Arc<JobRequest>,
 }
 
 impl Piece {
@@ -48,6 +65,7 @@ impl Piece {
     pub(super) fn place_in(&mut self, outer: &Self) {
         self.places.iter_mut().for_each(|place| *place = outer.places[*place as usize]);
         self.is_last &= outer.is_last;
+        self.shape = outer.shape.clone();
     }
 
     pub(super) fn keys_count(&self) -> usize {
@@ -55,13 +73,74 @@ impl Piece {
     }
 }
 
-fn shape_and_words<'a, Op>(division: Division<'_, 'a, Op>) -> (Shape, Vec<&'a [u8]>) {
-    let shape = match division {
-        Division::Counted(..) => Shape::Sum,
-        Division::Listed(..) => Shape::Items,
-        Division::Paired(..) => Shape::Ok,
-    };
-    (shape, division.words())
+/// The words of a command: its name, and then equally many for each key.
+struct Words<'a> {
+    shape: Shape,
+    all: Vec<&'a [u8]>,
+    width: usize,
+}
+
+impl<'a> Words<'a> {
+    /// The command can be divided, or its only key is its first argument.
+    fn new(args: Args<'a>, command: &Command<'a>) -> Self {
+        match command {
+            Command::Read(read) if let Some(division) = read.division() => Self::of(division),
+            Command::Write(write) if let Some(division) = write.division() => Self::of(division),
+            _ => {
+                Self { shape: Shape::Undivided, all: args.iter().collect(), width: args.len() - 1 }
+            }
+        }
+    }
+
+    fn of<Op>(division: Division<'_, 'a, Op>) -> Self {
+        let (shape, width) = match division {
+            Division::Counted(..) => (Shape::Sum, 1),
+            Division::Listed(..) => (Shape::Items, 1),
+            Division::Paired(..) => (Shape::Ok, 2),
+        };
+        Self { shape, all: division.words(), width }
+    }
+
+    fn slots(&self) -> impl Iterator<Item = Slot> {
+        self.all[1..].iter().step_by(self.width).map(|key| Slot::for_key(key))
+    }
+
+    /// Copies the command with only these keys.
+    fn select(&self, places: impl Iterator<Item = u32>) -> OwnedCommand {
+        let own =
+            places.flat_map(|place| &self.all[1 + place as usize * self.width..][..self.width]);
+        let own: Vec<_> = std::iter::once(self.all[0]).chain(own.copied()).collect();
+        // The time only limits durations, and a later one could reject them.
+        OwnedCommand::parse(Args::from(&own), UnixMillis::default())
+    }
+
+    /// Only slots with the same `group_of` share a piece.
+    fn divide(self, group_of: impl Fn(Slot) -> Slot) -> (Shape, Vec<PieceRequest>) {
+        let (mut groups, mut pieces) = (BTreeMap::<Slot, Vec<u32>>::new(), Vec::new());
+        for (place, slot) in (0..).zip(self.slots()) {
+            groups.entry(group_of(slot)).or_default().push(place);
+        }
+        for (slot, all) in groups {
+            for places in all.chunks(PIECE_KEYS_COUNT_MAX) {
+                let copy =
+                    JobRequest::new(Body::Command(self.select(places.iter().copied())), None);
+                pieces.push(PieceRequest { slot, places: places.to_vec(), copy });
+            }
+        }
+        (self.shape, pieces)
+    }
+}
+
+/// Returns true if a request that can be divided is short, and has only keys of these slots.
+fn is_one_piece(request: Request<'_>, slots: SlotRange) -> bool {
+    let contains = |key: &[u8]| slots.contains(Slot::for_key(key));
+    match request {
+        Request::Command(args, _) if args.len() >= MANY_KEYS_COUNT => false,
+        Request::Atomic(job) if job.words_count() >= MANY_KEYS_COUNT => false,
+        _ if slots == SlotRange::ALL => true,
+        Request::Command(_, command) => divisible_keys(command).into_iter().flatten().all(contains),
+        Request::Atomic(job) => job.commands().flat_map(keys_in_transaction).all(contains),
+    }
 }
 
 /// The keys of a command that can be divided.
@@ -92,24 +171,27 @@ impl Batch {
                 Origin::AnyKey | Origin::Peer => self.push(position, PartKind::Postponed),
             };
         };
-        let Request::Command(args, command) = request else {
-            return self.put_rejection(position, &ErrorReply::CrossSlot);
+        let (effect, bytes) = match request {
+            _ if origin == Origin::Cluster => {
+                return self.put_rejection(position, &ErrorReply::CrossSlot);
+            }
+            Request::Command(_, command) if divisible_keys(command).is_some() => {
+                (request.effect(), position.len())
+            }
+            Request::Command(..) => return self.put_rejection(position, &ErrorReply::CrossSlot),
+            Request::Atomic(job) => match self.admit_transaction(job, position.clone()) {
+                Some(effect) => (effect, job.words_bytes()),
+                None => return Queued::Added,
+            },
         };
-        let Some(mut keys) = divisible_keys(command).filter(|_| origin != Origin::Cluster) else {
-            return self.put_rejection(position, &ErrorReply::CrossSlot);
-        };
-        if origin == Origin::AnyKey && request.effect() == Effect::Writes && !self.add_fence() {
+        if origin == Origin::AnyKey && effect == Effect::Writes && !self.add_fence() {
             return Queued::FinishFirst;
         }
         // A node of an earlier version takes only one slot in each command.
         let by_slot = !map.versions.allows(Feature::WholeRuns);
         let is_local =
             route.led().is_some() && self.lanes.iter().all(|it| it.partition != route.id);
-        if (is_local || !by_slot)
-            && args.len() < MANY_KEYS_COUNT
-            && (route.slots == SlotRange::ALL
-                || keys.all(|key| route.slots.contains(Slot::for_key(key))))
-        {
+        if (is_local || !by_slot) && is_one_piece(request, route.slots) {
             return self.route(routes, slot, Execution::InPartition, request, position);
         }
         if origin == Origin::Peer {
@@ -122,44 +204,33 @@ impl Batch {
             return Queued::FinishFirst;
         }
         self.round.tries_count += 1;
-        if self.round.request_prefault(position.len()) {
+        if self.round.request_prefault(bytes) {
             return Queued::FinishFirst;
         }
         (self.intake, self.round.tries_count) = (Intake::AnyPartition, 0);
-        self.add_pieces(routes, command, by_slot);
+        self.add_pieces(routes, request, effect, by_slot);
         self.intake = if is_ordered { Intake::Nothing } else { Intake::AnyPartition };
         Queued::Added
     }
 
-    fn add_pieces(&mut self, routes: &RoutingTable, command: &Command<'_>, by_slot: bool) {
-        let divided = match command {
-            Command::Read(read) => read.division().map(shape_and_words),
-            Command::Write(write) => write.division().map(shape_and_words),
-            _ => None,
-        };
-        let (shape, words) = divided.expect("the command can be divided");
-        let (name, width, database) =
-            (words[0], if shape == Shape::Ok { 2 } else { 1 }, self.database);
+    fn add_pieces(
+        &mut self,
+        routes: &RoutingTable,
+        whole: Request<'_>,
+        effect: Effect,
+        by_slot: bool,
+    ) {
+        let database = self.database;
         let route_of = |slot| {
             routes.partition_of(DatabaseSlot { database, slot }).expect("a map has all slots")
         };
-        let mut groups = BTreeMap::<Slot, Vec<u32>>::new();
-        for (place, key) in (0..).zip(words[1..].iter().step_by(width)) {
-            let slot = Slot::for_key(key);
-            groups
-                .entry(if by_slot { slot } else { route_of(slot).slots.first() })
-                .or_default()
-                .push(place);
-        }
-        let pieces = groups
-            .iter()
-            .flat_map(|(&slot, all)| all.chunks(PIECE_KEYS_COUNT_MAX).map(move |it| (slot, it)));
-        let mut pieces = pieces.peekable();
-        while let Some((slot, places)) = pieces.next() {
-            let own =
-                places.iter().flat_map(|&place| &words[1 + place as usize * width..][..width]);
-            let own: Vec<_> = std::iter::once(name).chain(own.copied()).collect();
-            let copy = JobRequest::of_command(Args::from(&own), self.round.wall);
+        let group_of = |slot| if by_slot { slot } else { route_of(slot).slots.first() };
+        let (shape, pieces) = match whole {
+            Request::Command(args, command) => Words::new(args, command).divide(group_of),
+            Request::Atomic(job) => transaction::divide(job, group_of),
+        };
+        let mut pieces = pieces.into_iter().peekable();
+        while let Some(PieceRequest { slot, places, copy }) = pieces.next() {
             let request = Request::of_copy(&copy);
             let execution = match plan_request(request, database) {
                 Some(Plan::Direct(slot)) => Execution::InSlot(slot),
@@ -170,8 +241,8 @@ impl Batch {
                 self.postpone(route_of(slot).id, 0..0);
             }
             self.keys_count += places.len();
-            let (effect, is_last) = (request.effect(), pieces.peek().is_none());
-            self.keep_copy(copy, Some(Piece { shape, effect, places: places.to_vec(), is_last }));
+            let is_last = pieces.peek().is_none();
+            self.keep_copy(copy, Some(Piece { shape: shape.clone(), effect, places, is_last }));
         }
         self.must_wait = true;
     }
@@ -180,7 +251,7 @@ impl Batch {
 /// Merges the results of all pieces of a command. It is done if all pieces are done, and not done if none is. Otherwise its
 /// outcome is unknown. Only a read may return the error of one piece.
 pub(super) fn merge(mut pieces: Vec<(Piece, CommandResult)>, protocol: Protocol) -> CommandResult {
-    let Piece { shape, effect, .. } = pieces[0].0;
+    let (shape, effect) = (pieces[0].0.shape.clone(), pieces[0].0.effect);
     let error_of = |(_, result): &(Piece, CommandResult)| match result.outcome() {
         Outcome::Done(ReplyKind::Error(kind)) => Some(kind),
         _ => None,
@@ -200,6 +271,8 @@ pub(super) fn merge(mut pieces: Vec<(Piece, CommandResult)>, protocol: Protocol)
             .sum::<Option<_>>()
             .map(|it| CommandResult::Plain(Reply::Int(it))),
         Shape::Items => merge_items(pieces, protocol),
+        Shape::Undivided => pieces.pop().map(|(_, result)| result),
+        Shape::Commands(commands) => transaction::merge(&commands, &pieces, protocol),
     };
     // A reply of another node is malformed.
     let error =
@@ -256,15 +329,19 @@ mod tests {
         CommandResult::Encoded(kind, bytes.into())
     }
 
-    fn merged(shape: Shape, effect: Effect, results: [CommandResult; 2]) -> CommandResult {
-        let pieces =
-            [vec![0, 2], vec![1]].map(|places| Piece { shape, effect, places, is_last: false });
+    fn merged(shape: &Shape, effect: Effect, results: [CommandResult; 2]) -> CommandResult {
+        let pieces = [vec![0, 2], vec![1]].map(|places| Piece {
+            shape: shape.clone(),
+            effect,
+            places,
+            is_last: false,
+        });
         merge(pieces.into_iter().zip(results).collect(), Protocol::Resp2)
     }
 
     #[test]
     fn a_divided_write_is_not_done_only_if_no_piece_was_done() {
-        let write = |results| merged(Shape::Ok, Effect::Writes, results);
+        let write = |results| merged(&Shape::Ok, Effect::Writes, results);
         assert_eq!(write([encoded(b"+OK\r\n"), Plain(Reply::Ok)]), Plain(Reply::Ok));
         for other in
             [encoded(OOM), Failed(ErrorReply::ClusterDown), Plain(Reply::Error(OpError::TooLong))]
@@ -284,14 +361,14 @@ mod tests {
 
     #[test]
     fn a_divided_read_returns_its_items_in_order_or_the_error_of_a_piece() {
-        let count = |other| merged(Shape::Sum, Effect::Reads, [Plain(Reply::Int(2)), other]);
+        let count = |other| merged(&Shape::Sum, Effect::Reads, [Plain(Reply::Int(2)), other]);
         assert_eq!(count(encoded(b":3\r\n")), Plain(Reply::Int(5)));
         assert_eq!(count(encoded(OOM)), encoded(OOM));
         assert_eq!(count(encoded(b"$3\r\nab")), Failed(ErrorReply::ClusterDown));
         let results =
             [encoded(b"*2\r\n$1\r\na\r\n$1\r\nc\r\n"), Plain(Reply::Array(vec![Reply::Nil]))];
         assert_eq!(
-            merged(Shape::Items, Effect::Reads, results),
+            merged(&Shape::Items, Effect::Reads, results),
             encoded(b"*3\r\n$1\r\na\r\n$-1\r\n$1\r\nc\r\n")
         );
     }

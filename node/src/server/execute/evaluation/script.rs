@@ -33,7 +33,31 @@ const MONITORED_BYTES_MAX: usize = 4 << 20;
 const LOGGED_BYTES_MAX: usize = 1024;
 
 impl Evaluator<'_> {
+    /// With `divide-plain-multi`, programs for a single server use the sharded database. So their script *must* be rolled back if
+    /// it ends with the error for another slot. Otherwise it pops a job, fails to store it, and loses it.
     pub(super) fn run_script(
+        &mut self,
+        call: &ScriptCall<'_>,
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Abort> {
+        let (size, start) = (self.draft.size(), out.len());
+        let (messages_count, messages_bytes) = (self.messages.len(), self.messages_bytes);
+        self.has_crossed_slots = false;
+        self.find_and_run(call, protocol, out)?;
+        if self.has_crossed_slots
+            && is_cross_slot_error(&out[start..])
+            && self.origin != Origin::Cluster
+            && self.core.divides_plain_multi()
+        {
+            self.draft.roll_back(size);
+            self.messages.truncate(messages_count);
+            self.messages_bytes = messages_bytes;
+        }
+        Ok(())
+    }
+
+    fn find_and_run(
         &mut self,
         call: &ScriptCall<'_>,
         protocol: Protocol,
@@ -147,6 +171,12 @@ impl Evaluator<'_> {
         }
         false
     }
+}
+
+/// In Lua, an error is only its text. A script that raises it again may add a prefix.
+fn is_cross_slot_error(reply: &[u8]) -> bool {
+    const CODE: &[u8] = b"CROSSSLOT";
+    reply.starts_with(b"-") && reply.windows(CODE.len()).any(|it| it == CODE)
 }
 
 struct ScriptHost<'h, 'e> {
