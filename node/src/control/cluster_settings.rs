@@ -107,6 +107,11 @@ impl ClusterSetting {
         })
     }
 
+    /// Returns true if it protects a database from eviction.
+    pub(crate) const fn protects(self) -> bool {
+        matches!(self, Self::NoEvictionDatabases(it) if !it.is_empty())
+    }
+
     /// Stores the value in the cluster map, and sends that to all responsive members.
     pub(crate) async fn store(self, core: &Arc<ControlContext>) -> Result<(), SetError> {
         let databases = |it| (Feature::DatabaseSettings, MetadataAction::ChangeDatabases(it));
@@ -127,8 +132,7 @@ impl ClusterSetting {
         let stored = metadata::request(core, &action, Instant::now() + TIMEOUT).await;
         stored.map_err(|_| SetError::Unconfirmed)?;
         let is_known_to_all = metadata::distribute_map(core).await;
-        let protects = matches!(self, Self::NoEvictionDatabases(it) if !it.is_empty());
-        if protects && !is_known_to_all { Err(SetError::NotInForce) } else { Ok(()) }
+        if self.protects() && !is_known_to_all { Err(SetError::NotInForce) } else { Ok(()) }
     }
 }
 

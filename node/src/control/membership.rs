@@ -575,7 +575,7 @@ pub(super) fn own_member(core: &ControlContext) -> Member {
 
 #[cfg(test)]
 mod tests {
-    use scatterhoard_ring::{DatabaseSettings, Endpoints, VIRTUAL_NODES_DEFAULT};
+    use scatterhoard_ring::{Endpoints, VIRTUAL_NODES_DEFAULT};
 
     use super::*;
 

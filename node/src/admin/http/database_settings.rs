@@ -100,7 +100,8 @@ async fn apply(
         wanted.divides.map(ClusterSetting::DividePlainMulti),
     ];
     for setting in others.into_iter().flatten() {
-        if !ClusterSetting::current(&core.control).contains(&setting) {
+        // A protection that is stored may not have reached all members yet.
+        if setting.protects() || !ClusterSetting::current(&core.control).contains(&setting) {
             settings::check_feature(&map, Feature::DatabaseSettings)?;
             let failure =
                 |error| (StatusCode::SERVICE_UNAVAILABLE, format!("{}: {error}", setting.name()));
