@@ -106,10 +106,12 @@ impl<'a> ClusterLoad<'a> {
 
     /// Returns true if the node may get a replica of the group.
     pub(super) fn can_host(&self, group: GroupId, node: NodeId) -> bool {
-        let bytes = self.report(group).map_or(0, |report| report.bytes);
         // Clients wait for all replicas of a new database.
         let is_new =
             || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
+        // A new leader of the controller has no reports yet, and the partition may have any size.
+        let unknown_bytes = || if group == GroupId::Controller || is_new() { 0 } else { u64::MAX };
+        let bytes = self.report(group).map_or_else(unknown_bytes, |report| report.bytes);
         let is_unreachable = self.is_out_of_reach(group, node)
             || self.observed.disconnected.contains(&node) && is_new();
         self.candidates.contains(&node)
