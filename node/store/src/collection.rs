@@ -47,8 +47,9 @@ impl<'s> Collection<'s> {
     /// The item must be a collection.
     #[inline]
     pub(crate) fn new(item: &'s Item, seed: u64) -> Self {
-        let records =
-            item.tree().map_or_else(|| Sequence::from_value(item.value()), Sequence::Tree);
+        let records = item
+            .tree()
+            .map_or_else(|| Sequence::from_value(item.uncompressed_value()), Sequence::Tree);
         Self { records, kind: item.kind(), seed }
     }
 

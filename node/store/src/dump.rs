@@ -124,7 +124,7 @@ impl<'s> Reader<'s> {
             Some(item) if !item.kind().is_string() => self
                 .dump_collection(item)
                 .map_or_else(Reply::Error, |payload| Reply::Bulk(payload.into())),
-            Some(item) => Reply::Bulk(encode(TYPE_STRING, &[item.value()]).into()),
+            Some(item) => Reply::Bulk(encode(TYPE_STRING, &[&item.value()]).into()),
         }
     }
 }

@@ -125,8 +125,11 @@ fn check_snapshot_copy(store: &mut Store) {
                     plain
                 });
                 let is_packed = it.tree.is_none() && it.kind.is_collection();
-                let value =
-                    if is_packed { encode_value(it.kind, it.value) } else { it.value.to_vec() };
+                let value = if is_packed {
+                    encode_value(it.kind, &it.value.expand())
+                } else {
+                    it.value.expand().into_owned()
+                };
                 (slot, it.key, value, records, deadline, kind, it.meta.as_bytes())
             })
             .collect();

@@ -6,6 +6,7 @@
 //! different times or one of them started from a snapshot of the other.
 
 mod collection;
+mod compression;
 pub mod dump;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
@@ -26,6 +27,9 @@ pub use collection::combine::{
 pub use collection::multi_key::MultiKeyWrite;
 pub use collection::op::{CollectionRead, CollectionWrite, ElementScan, End, Presence, Sample};
 pub use collection::sort::{KeyPattern, Sort, SortBy, SortOutput, SortPhase, SortedList};
+pub use compression::compressor::{Compression, Compressor, ForcedCompression};
+pub use compression::reads::EXPANSION_COST;
+pub use compression::training::Review;
 pub use log::entry::{
     CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
     encode_header_of, encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag,
@@ -49,7 +53,7 @@ pub use operation::inspect::KeyInfo;
 pub use operation::key_move::{MoveDecision, MoveLock, MoveRecord, MovedValue};
 pub use operation::keys::{Division, Keys, keys_of_read, keys_of_write};
 pub use operation::limits::LONG_REPLY_BYTES_MAX;
-pub use operation::lookup::Lookup;
+pub use operation::lookup::{Lookup, LookupValue};
 pub use operation::op::{
     Content, EntryOptions, ExpireCondition, Expiry, LeaseToken, LookupMode, ReplaceCause,
     SetCondition, SetReply, Step, TAGS_COUNT_MAX, TtlForm,

@@ -47,6 +47,7 @@ use scatterhoard_ring::Slot;
 pub(crate) use self::items::{decode_item, encode_item};
 use self::trees::{ReceivedTrees, SentTrees, large_tree};
 use crate::collection::tree::Tree;
+use crate::compression::schedule::Schedule;
 use crate::log::codec::{FieldReader, put_bytes, put_count};
 use crate::log::entry::{CorruptEntry, LogEntry};
 use crate::log::reshape::{put_attempt, read_attempt};
@@ -218,7 +219,7 @@ impl Store {
                 continue;
             }
             // A slot that fits into one piece is not split.
-            let bytes = table.usage().bytes + table.usage().pending_bytes;
+            let bytes = table.usage().expanded_bytes() + table.usage().pending_bytes;
             let is_full = out.len() - start + bytes > PIECE_BYTES;
             if is_full && at > first && bytes <= PIECE_BYTES {
                 encode_piece_end(out, slot);
@@ -244,13 +245,14 @@ impl Store {
         None
     }
 
-    /// The part of [`Store::bytes`] that the pieces from `position` on have to cover. Of a slot that was sent in part, the
+    /// The part of [`Store::expanded_bytes`] that the pieces from `position` on have to cover. Of a slot that was sent in part, the
     /// encoded size of that part is subtracted.
     #[must_use]
     pub fn unsent_bytes(&self, position: u64) -> u64 {
         let (first, id) = ((position >> CURSOR_BITS) as usize, position & ((1 << CURSOR_BITS) - 1));
         let cursor = self.snapshot_cursors.cursors.iter().find(|cursor| cursor.id == id);
-        let mut sizes = self.slots.iter().skip(first.saturating_sub(1)).map(|it| it.usage().bytes);
+        let mut sizes =
+            self.slots.iter().skip(first.saturating_sub(1)).map(|it| it.usage().expanded_bytes());
         let sent_bytes = cursor.map_or(0, |cursor| cursor.sent_bytes);
         (sizes.next().unwrap_or(0).saturating_sub(sent_bytes) + sizes.sum::<usize>()) as u64
     }
@@ -328,6 +330,7 @@ impl Store {
     ) -> Result<(), CorruptSnapshot> {
         self.abandon_slices();
         self.revision += 1;
+        self.compression.iter_mut().for_each(|it| it.begin_piece());
         let mut fields = FieldReader(piece);
         if fields.byte()? != VERSION {
             return Err(CorruptSnapshot("unknown version"));
@@ -383,6 +386,8 @@ impl Store {
     pub fn finish_install(&mut self, install: SnapshotInstall, index: u64) {
         self.abandon_slices();
         self.revision += 1;
+        // A slot that had arrived in part may have missed the pass for a new dictionary.
+        self.compression.iter_mut().for_each(|it| it.request_pass());
         self.clear_unsent(&install, self.slots.len(), index);
         self.stamp = self.stamp.max(install.stamp);
         self.versions = self.versions.or_later(install.versions);
@@ -416,7 +421,7 @@ impl Store {
         };
         table.applied_index = applied;
         while fields.flag()? {
-            install_range(&mut table, fields, &mut trees)?;
+            install_range(&mut table, fields, &mut trees, self.compression.as_deref_mut())?;
         }
         trees.install(&mut table, fields)?;
         install_slot_meta(&mut table, fields)?;
@@ -607,6 +612,7 @@ fn install_range(
     table: &mut SlotTable,
     fields: &mut FieldReader<'_>,
     trees: &mut ReceivedTrees,
+    mut compression: Option<&mut Schedule>,
 ) -> Result<(), CorruptSnapshot> {
     let first = fields.fixed().map(u64::from_le_bytes)?;
     let last = fields.fixed().map(u64::from_le_bytes)?;
@@ -628,7 +634,13 @@ fn install_range(
         if item.tree().is_some_and(|tree| tree.count() == 0) {
             trees.add_shell(item.key(), item.kind());
         }
-        table.insert(hash, item);
+        table.insert(
+            hash,
+            match &mut compression {
+                Some(schedule) => schedule.install(item),
+                None => item,
+            },
+        );
     }
     Ok(())
 }

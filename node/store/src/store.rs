@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use scatterhoard_pending::Bucket;
 use scatterhoard_ring::{Epoch, Slot, SlotRange};
 
+use crate::compression::schedule::Schedule;
 use crate::log::entry::{CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart};
 use crate::log::receipts::Receipts;
 use crate::log::undecided::Undecided;
@@ -52,6 +53,8 @@ pub struct Store {
     pub(crate) block_counts: BlockCounts,
     /// `None` under other policies. Not part of the replicated state.
     pub(crate) adaptive: Option<Box<Adaptive>>,
+    /// See [`Self::follow_compressor`].
+    pub(crate) compression: Option<Box<Schedule>>,
     garbage_bytes: u64,
     pub(crate) value_bytes_max: usize,
     pub(crate) versions: Versions,
@@ -137,6 +140,7 @@ impl Store {
             usage: Usage::default(),
             block_counts: BlockCounts::new(slots.len().into()),
             adaptive: None,
+            compression: None,
             garbage_bytes: 0,
             value_bytes_max,
             versions: Versions::default(),
@@ -353,6 +357,12 @@ impl Store {
         self.usage.bytes as u64
     }
 
+    /// See [`Usage::expanded_bytes`].
+    #[must_use]
+    pub fn expanded_bytes(&self) -> u64 {
+        self.usage.expanded_bytes() as u64
+    }
+
     /// Memory of removed items that is not freed yet. Not part of [`Store::bytes`].
     #[must_use]
     pub fn garbage_bytes(&self) -> u64 {
@@ -500,6 +510,9 @@ impl Store {
             (reply, writer.emptied_key, writer.hash_min)
         });
         self.sample_write(at, write, hash_min);
+        if self.compression.is_some() {
+            self.schedule_compression(at, write);
+        }
         if let Some(hash) = emptied_key {
             self.removals.add(hash, Removal { time: stamp, cause: RemovalCause::Deleted });
         }
@@ -612,6 +625,7 @@ impl Usage {
             negatives_count: self.negatives_count + other.negatives_count,
             bytes: self.bytes + other.bytes,
             pending_bytes: self.pending_bytes + other.pending_bytes,
+            saved_bytes: self.saved_bytes + other.saved_bytes,
         }
     }
 
@@ -622,6 +636,7 @@ impl Usage {
             negatives_count: self.negatives_count - other.negatives_count,
             bytes: self.bytes - other.bytes,
             pending_bytes: self.pending_bytes - other.pending_bytes,
+            saved_bytes: self.saved_bytes - other.saved_bytes,
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::observe::events::{DEL, NEW, RecordedEvents};
 use crate::observe::watch::Change;
 use crate::operation::limits::Limits;
 use crate::table::access::pseudo_random;
-use crate::table::item::{Item, ItemParts, ValueKind};
+use crate::table::item::{Item, ItemParts, ItemValue, ValueKind};
 use crate::table::writer::{KeySlot, NewEntry, Writer};
 use crate::{OpError, UnixMillis, ValueType};
 
@@ -119,7 +119,7 @@ impl Editor<'_> {
         debug_assert!(self.item.tree().is_none(), "a tree is freed in slices");
         self.count_examined(records.len());
         *self.item = Item::new(ItemParts {
-            value: &[],
+            value: ItemValue::Plain(&[]),
             tree: Some(&Tree::new(records)),
             ..self.item.parts()
         });

@@ -92,7 +92,7 @@ pub(crate) fn put_value(
 ) -> Result<(), Cancelled> {
     let kind = type_of(item, now, out.version).ok_or(Cancelled)?;
     if kind == TYPE_STRING {
-        return out.put_string(item.value());
+        return out.put_string(&item.value());
     }
     let collection = Collection::new(item, seed);
     if !matches!(kind, TYPE_LIST | TYPE_SET | TYPE_SORTED_SET) {

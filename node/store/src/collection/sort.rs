@@ -385,10 +385,11 @@ impl<'s> Sorter<'_, 's> {
         [prefix, element, suffix].iter().for_each(|part| self.key.extend_from_slice(part));
         let reader = self.reader;
         Ok(match field {
-            None => reader
-                .find_and_touch(&self.key)
-                .filter(|it| it.kind().is_string())
-                .map(|it| it.value()),
+            None => match reader.find_and_touch(&self.key).filter(|it| it.kind().is_string()) {
+                // Every sort with patterns is an attempt first, and then runs on plain copies.
+                Some(item) if item.is_compressed() => return Err(OpError::Interrupted),
+                item => item.map(|it| it.uncompressed_value()),
+            },
             Some(name) => {
                 let hash = reader.collection(&self.key, ValueType::Hash).ok();
                 hash.and_then(|hash| hash.field(name, reader.now)).map(|field| field.value)

@@ -147,7 +147,7 @@ impl Store {
             use ValueKind::{ExpiringHash, Filter, Stream};
             pass == Pass::Write || matches!(item.kind(), Filter | ExpiringHash | Stream)
         };
-        let copied_bytes = |item: &Item| if is_copied(item) { item.bytes() } else { 0 };
+        let copied_bytes = |item: &Item| if is_copied(item) { item.expanded_bytes() } else { 0 };
         let mut found = Vec::new();
         let mut next = match self.visit(cursor, PAGE_KEYS_COUNT, now, |item| found.push(item)).0 {
             Cursor::START => Slot::new(self.range.last().number() + 1).map(Cursor::at_slot),

@@ -88,7 +88,7 @@ impl ReplayTable {
     /// The value of a key, if it is a string.
     #[must_use]
     pub fn string(&self, key: &[u8]) -> Option<&[u8]> {
-        self.find(key).filter(|item| item.kind().is_string()).map(Item::value)
+        self.find(key).filter(|item| item.kind().is_string()).map(Item::uncompressed_value)
     }
 
     /// Copies the value of a key, for a key with the name `to`.
@@ -137,6 +137,7 @@ impl ReplayTable {
             touches: true,
             counting: Counting::Frequency,
             sampler: None,
+            compression: None,
         }
     }
 

@@ -46,6 +46,7 @@ impl Store {
         parent.revision += 1;
         parent.has_lost_slots = true;
         self.stamp = self.stamp.max(parent.stamp);
+        let (uncounted_bytes, bytes_before) = (parent.uncounted_bytes(), self.bytes());
         for slot in slots.iter() {
             let Some((from, to)) = parent.slot_index(slot).zip(self.slot_index(slot)) else {
                 continue;
@@ -55,6 +56,10 @@ impl Store {
             self.update_slot(to, |empty| *empty = table);
             self.moves.replace_slot(slot, parent.moves.of_slot(slot));
         }
+        self.inherit_compression(
+            parent,
+            uncounted_bytes.min(self.bytes().saturating_sub(bytes_before)),
+        );
         self.applied_index = start_index;
         self.versions =
             Versions { last: self.versions.last.max(parent.versions.last), index: start_index };

@@ -116,7 +116,8 @@ impl Overlay {
     ) -> Result<(), OpError> {
         let (reader, end_bytes) = (self.reader(store), detached.copied_bytes + SLICE_BYTES);
         for key in keys.take(SLICE_KEYS_COUNT) {
-            detached.add(&reader, key);
+            // A sort borrows the values of its patterns.
+            detached.add(&reader, key, Item::expanded);
             if detached.copied_bytes >= end_bytes {
                 break;
             }
@@ -134,17 +135,17 @@ impl DetachedKeys {
         let Reader { seed, now, value_bytes_max, .. } = *source;
         let (table, draws_count) = (SlotTable::new(seed), AtomicU64::new(source.random_seed()));
         let mut detached = Self { table, seed, now, value_bytes_max, draws_count, copied_bytes: 0 };
-        keys.for_each(|key| detached.add(source, key));
+        keys.for_each(|key| detached.add(source, key, |item| Item::new(item.parts())));
         detached
     }
 
-    fn add(&mut self, source: &Reader<'_>, key: &[u8]) {
+    fn add(&mut self, source: &Reader<'_>, key: &[u8], copy: fn(&Item) -> Item) {
         let hash = KeyHash::new(key, self.seed);
         if self.table.locate(hash, key).is_none()
             && let Some(item) = source.find_and_touch(key)
         {
             self.copied_bytes += key.len() + item.value_len();
-            self.table.insert(hash, Item::new(item.parts()));
+            self.table.insert(hash, copy(item));
         }
     }
 
@@ -191,6 +192,7 @@ impl DetachedKeys {
             touches: true,
             counting: Counting::Frequency,
             sampler: None,
+            compression: None,
         }
     }
 }

@@ -18,7 +18,7 @@ use crate::operation::description::ValueUse;
 use crate::snapshot::encode_item;
 use crate::store::EntryScope;
 use crate::table::access::Counting;
-use crate::table::item::{Item, ItemParts, size_class};
+use crate::table::item::{Item, ItemParts, ItemValue, size_class};
 use crate::table::key_hash::KeyHash;
 use crate::table::reader::{Reader, Tables};
 use crate::table::slot_table::SlotTable;
@@ -127,7 +127,7 @@ impl Overlay {
     }
 
     fn table_bytes(&self) -> usize {
-        self.table.usage().bytes + self.table.garbage_bytes()
+        self.table.usage().expanded_bytes() + self.table.garbage_bytes()
     }
 
     /// The cost of all writes to collections so far, in the unit of [`Write::work_bytes`].
@@ -156,7 +156,7 @@ impl Overlay {
         }
         let needs_value = write.describe().value != ValueUse::Ignored;
         let copy = self.reader(store).find(key).map(|item| {
-            let value = if needs_value { item.value() } else { b"" };
+            let value = if needs_value { item.parts().value } else { ItemValue::Plain(b"") };
             Item::new(ItemParts { value, ..item.parts() })
         });
         if let Some(copy) = copy {

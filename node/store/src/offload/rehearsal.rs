@@ -111,7 +111,7 @@ impl Store {
                 continue;
             };
             let Ok((at, true)) = self.target(scope, slot) else { continue };
-            let bytes = frame.bytes() + self.slots[at].usage().bytes + new_bytes;
+            let bytes = frame.bytes() + self.slots[at].usage().expanded_bytes() + new_bytes;
             if bytes < DECODED_BYTES_MIN && frame.class() == StepClass::Long {
                 continue;
             }

@@ -356,7 +356,7 @@ impl Store {
         keys_of_write(write).filter_map(|key| self.item_of(key)).map(Item::value_len).sum()
     }
 
-    fn item_of(&self, key: &[u8]) -> Option<&Item> {
+    pub(crate) fn item_of(&self, key: &[u8]) -> Option<&Item> {
         self.slot_table(Slot::for_key(key)).find(KeyHash::new(key, self.seed), key)
     }
 
@@ -376,6 +376,14 @@ impl Store {
             ReadCost::Dumped => items().filter(|it| it.kind().is_collection()).map(searched).sum(),
             ReadCost::Searched => items().map(searched).fold(0, usize::saturating_add),
         };
+        // The reply to other reads has the whole value, or needs none.
+        let is_partial =
+            || matches!(read, Read::GetRange { .. } | Read::GetBit { .. } | Read::GetFields { .. });
+        if self.usage().saved_bytes != 0 && (bytes > 0 || is_partial()) {
+            let expanded: usize =
+                items().filter(|it| it.is_compressed()).map(Item::value_len).sum();
+            return bytes.saturating_add(crate::EXPANSION_COST * expanded).min(SOURCES_BYTES_MAX);
+        }
         bytes.min(SOURCES_BYTES_MAX)
     }
 }

@@ -131,15 +131,16 @@ impl<'s> Reader<'s> {
     }
 
     pub(crate) fn memory_usage(&self, key: &[u8]) -> Reply<'s> {
-        self.with_item(key, |item| integer(item.bytes() + TABLE_BYTES_PER_ENTRY))
+        self.with_item(key, |item| integer(item.expanded_bytes() + TABLE_BYTES_PER_ENTRY))
     }
 }
 
 fn encoding(item: &Item, seed: u64) -> &'static str {
     match item.kind() {
         kind if kind.is_collection() => Collection::new(item, seed).encoding(),
-        ValueKind::Plain if parse_integer(item.value()).is_some() => "int",
-        ValueKind::Plain if item.value_len() <= EMBEDDED_BYTES_MAX => "embstr",
+        ValueKind::Plain if item.value_len() <= EMBEDDED_BYTES_MAX => {
+            if parse_integer(&item.value()).is_some() { "int" } else { "embstr" }
+        }
         _ => "raw",
     }
 }

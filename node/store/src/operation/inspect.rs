@@ -40,7 +40,7 @@ impl KeyInfo {
                 kind => kind.value_type().name(),
             },
             value_bytes: item.tree().map_or(item.value_len(), Tree::bytes),
-            memory_bytes: item.bytes(),
+            memory_bytes: item.expanded_bytes(),
             deadline: item.deadline(),
             soft_deadline: meta.soft_deadline(),
             tags_count: meta.tags().count(),

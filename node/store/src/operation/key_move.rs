@@ -163,7 +163,7 @@ impl Overlay {
     #[must_use]
     pub fn moved_bytes(&self, store: &Store, key: &[u8]) -> Option<usize> {
         let item = self.reader(store).find(key)?;
-        Some(item.tree().map_or(item.bytes(), |tree| tree.plain_bytes_max()))
+        Some(item.tree().map_or(item.expanded_bytes(), |tree| tree.plain_bytes_max()))
     }
 
     /// Copies the value of a key, if it exists.

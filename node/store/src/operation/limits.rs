@@ -18,6 +18,9 @@ pub const LONG_REPLY_BYTES_MAX: usize = 768 << 20;
 /// To compare an element takes about this many times less than to return or combine it.
 const EXAMINED_PER_ELEMENT: usize = 8;
 
+/// Bytes of compressed strings that an attempt expands: a few milliseconds.
+const EXPANDED_BYTES_MAX: usize = 1 << 20;
+
 /// The limits of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Limits {
@@ -54,6 +57,15 @@ impl Limits {
     pub(crate) fn check_read(self, count: usize) -> Result<(), OpError> {
         match self {
             Self::Attempt { elements_max } if count > elements_max => Err(OpError::Interrupted),
+            Self::Attempt { .. } | Self::First | Self::Raised => Ok(()),
+        }
+    }
+
+    /// Checks the plain size of the compressed strings of a reply, before they are expanded.
+    pub(crate) fn check_expanded(self, bytes: usize) -> Result<(), OpError> {
+        match self {
+            _ if bytes > LONG_REPLY_BYTES_MAX => Err(OpError::ReplyTooLarge),
+            Self::Attempt { .. } if bytes > EXPANDED_BYTES_MAX => Err(OpError::Interrupted),
             Self::Attempt { .. } | Self::First | Self::Raised => Ok(()),
         }
     }

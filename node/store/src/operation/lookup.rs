@@ -2,16 +2,16 @@
 
 use std::borrow::Cow;
 
-use crate::table::item::{Item, ValueKind};
+use crate::table::item::{Item, ItemValue, ValueKind};
 use crate::{LeaseToken, LookupMode, OpError, Reply, UnixMillis};
 
 /// State of a key: its value and whether a client is loading it. Times are in milliseconds from now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Lookup<'a> {
     /// A fresh value.
     Value {
         /// The value.
-        value: &'a [u8],
+        value: LookupValue<'a>,
         /// Time until the value needs a reload; `None`: not before it expires.
         fresh_ms: Option<u64>,
         /// Time to live; `None`: no expiry.
@@ -25,7 +25,7 @@ pub enum Lookup<'a> {
     /// A value after its soft deadline.
     Stale {
         /// The value.
-        value: &'a [u8],
+        value: LookupValue<'a>,
         /// Time to live; `None`: no expiry.
         ttl_ms: Option<u64>,
         /// Remaining time of the load lease; `None`: no client is loading the key.
@@ -40,6 +40,28 @@ pub enum Lookup<'a> {
     Missing,
     /// A value that is not a string.
     WrongType,
+}
+
+/// A value that only a reply expands.
+#[derive(Clone, Copy)]
+pub struct LookupValue<'a>(ItemValue<'a>);
+
+impl<'a> From<&'a [u8]> for LookupValue<'a> {
+    fn from(value: &'a [u8]) -> Self {
+        Self(ItemValue::Plain(value))
+    }
+}
+
+impl PartialEq for LookupValue<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.expand() == other.0.expand()
+    }
+}
+
+impl std::fmt::Debug for LookupValue<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.expand().fmt(f)
+    }
 }
 
 impl<'a> Lookup<'a> {
@@ -57,7 +79,7 @@ impl<'a> Lookup<'a> {
                 .map_or(Self::Missing, |lease_ttl_ms| Self::Loading { lease_ttl_ms });
         };
         let ttl_ms = item.deadline().map(left);
-        let value = item.value();
+        let value = LookupValue(item.parts().value);
         match (item.kind(), item.meta().soft_deadline()) {
             (kind, _) if !kind.is_string() => Self::WrongType,
             (ValueKind::Negative, _) => Self::Negative { ttl_ms },
@@ -95,6 +117,12 @@ impl<'a> Lookup<'a> {
             Self::Missing => is_read_only.then(|| tuple([text("miss")])),
             Self::WrongType => Some(Reply::Error(OpError::WrongType)),
         }
+    }
+
+    /// Returns true if [`Self::reply`] has a reply. It expands no fresh value.
+    #[must_use]
+    pub fn has_reply(self, mode: LookupMode) -> bool {
+        matches!(self, Self::Value { .. }) || self.reply(mode).is_some()
     }
 
     /// The remaining time of another client's load in milliseconds, if this reply to a lookup tells the caller to wait.
@@ -149,8 +177,8 @@ fn text(text: &'static str) -> Reply<'static> {
     Reply::Bulk(Cow::Borrowed(text.as_bytes()))
 }
 
-fn bulk(value: &[u8]) -> Reply<'_> {
-    Reply::Bulk(Cow::Borrowed(value))
+fn bulk(value: LookupValue<'_>) -> Reply<'_> {
+    Reply::Bulk(value.0.expand())
 }
 
 /// -1 means no expiry, as in `PTTL`.

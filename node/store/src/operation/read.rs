@@ -135,7 +135,7 @@ impl<'s> Reader<'s> {
             Read::Get { key } => self.value(key),
             Read::GetMany { keys } => self.values(keys),
             Read::Length { key } => {
-                self.with_string(key, |value| integer(value.map_or(0, <[u8]>::len)))
+                self.with_string_item(key, |item| integer(item.map_or(0, |it| it.value_len())))
             }
             Read::GetRange { key, first, last } => self.value_range(key, *first, *last),
             Read::Digest { key } => self.with_string(key, digest_reply),

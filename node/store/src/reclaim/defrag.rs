@@ -103,7 +103,7 @@ impl Mover<'_> {
 
     /// Moves an item together with the box of its tree, but not the nodes.
     pub(crate) fn item(&mut self, item: &mut Item) {
-        if self.decide(item.address(), item.value_len() + item.key().len())
+        if self.decide(item.address(), item.stored_len() + item.key().len())
             || item.tree().is_some_and(|tree| self.decide_for(tree))
         {
             *item = Item::new(item.parts());

@@ -13,7 +13,7 @@ use crate::collection::tree::Tree;
 use crate::log::codec::{FieldReader, put_bytes};
 use crate::table::access::Access;
 use crate::table::entry_meta::EntryMeta;
-use crate::table::item::{Item, ItemParts, ValueKind};
+use crate::table::item::{Item, ItemParts, ItemValue, ValueKind};
 use crate::types::bloom::BloomFilter;
 
 const FLAG_DEADLINE: u8 = 1;
@@ -45,9 +45,9 @@ pub(crate) fn encode_item(out: &mut Vec<u8>, parts: ItemParts<'_>) {
             put_bytes(out, &records);
         }
         None if parts.kind.is_collection() => {
-            put_bytes(out, &encode_value(parts.kind, parts.value))
+            put_bytes(out, &encode_value(parts.kind, &parts.value.expand()))
         }
-        None => put_bytes(out, parts.value),
+        None => put_bytes(out, &parts.value.expand()),
     }
 }
 
@@ -69,14 +69,25 @@ pub(crate) fn decode_item(
         _ => EntryMeta::parse(fields.bytes()?).ok_or(CorruptSnapshot("invalid entry metadata"))?,
     };
     let (key, value) = (fields.bytes()?, fields.bytes()?);
-    let parts =
-        ItemParts { key: new_key.unwrap_or(key), value, tree: None, deadline, kind, access, meta };
+    let parts = ItemParts {
+        key: new_key.unwrap_or(key),
+        value: ItemValue::Plain(value),
+        tree: None,
+        deadline,
+        kind,
+        access,
+        meta,
+    };
     if flags & FLAG_TREE != 0 {
         let mut tree = Tree::default();
         let is_possible = kind.is_collection() && kind != ValueKind::IntegerSet;
         let decoded = tree.splice_plain(kind, 0..0, value, &mut Vec::new());
         decoded.filter(|()| is_possible).ok_or(CorruptSnapshot("invalid records"))?;
-        return Ok(Item::new(ItemParts { value: &[], tree: Some(&tree), ..parts }));
+        return Ok(Item::new(ItemParts {
+            value: ItemValue::Plain(&[]),
+            tree: Some(&tree),
+            ..parts
+        }));
     }
     let is_valid = match kind {
         ValueKind::Plain | ValueKind::Modified | ValueKind::Negative => true,
@@ -88,7 +99,7 @@ pub(crate) fn decode_item(
         | ValueKind::IntegerSet
         | ValueKind::SortedSet => {
             let value = decode_value(kind, value).ok_or(CorruptSnapshot("invalid value"))?;
-            return Ok(Item::new(ItemParts { value: &value, ..parts }));
+            return Ok(Item::new(ItemParts { value: ItemValue::Plain(&value), ..parts }));
         }
     };
     if is_valid { Ok(Item::new(parts)) } else { Err(CorruptSnapshot("invalid value")) }

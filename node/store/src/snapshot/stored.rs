@@ -1,5 +1,5 @@
 //! The complete content of a store, in a form that does not depend on its hash seed or its log: for a restore into
-//! another cluster. Nothing here is limited in time, so it is not for the store of a running replica.
+//! another cluster. Nothing here is limited in time or expands values, so it is not for the store of a running replica.
 
 use scatterhoard_ring::Slot;
 
@@ -72,8 +72,8 @@ impl Store {
         items.filter(move |item| table.is_visible(item, now)).map(move |item| StoredKey {
             key: item.key(),
             value: match item.kind() {
-                ValueKind::Filter => StoredValue::Filter(item.value()),
-                kind if kind.is_string() => StoredValue::String(item.value()),
+                ValueKind::Filter => StoredValue::Filter(item.uncompressed_value()),
+                kind if kind.is_string() => StoredValue::String(item.uncompressed_value()),
                 _ => StoredValue::Collection(StoredCollection { store: self, item, now }),
             },
             attributes: KeyAttributes {

@@ -105,7 +105,7 @@ impl Bucket {
     /// Reads the headers of all items, which loads them into the processor's caches for the next access. The
     /// latencies of these reads overlap; between other work, each read would stall (see [`crate::table::prefetch`]).
     pub(crate) fn prefetch(&self) {
-        std::hint::black_box(self.items.iter().fold(0, |sum, item| sum ^ item.value_len()));
+        std::hint::black_box(self.items.iter().fold(0, |sum, item| sum ^ item.stored_len()));
     }
 
     /// Examines the two vectors, but not the items.

@@ -1,6 +1,6 @@
 //! Item of a slot: header, key and value in one heap allocation behind a pointer of 8 bytes.
 //!
-//! This is the only file of the crate with `unsafe`. A `Box<[u8]>` would need 8 more bytes per item, and
+//! This is the only module of the crate with `unsafe`. A `Box<[u8]>` would need 8 more bytes per item, and
 //! readers that share the store could not record the time of an access.
 //!
 //! ```text
@@ -12,11 +12,15 @@
 //! change in place if the class stays the same.
 #![allow(unsafe_code)]
 
+mod compressed;
+
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
+use std::borrow::Cow;
 use std::ops::Range;
 use std::ptr::NonNull;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+pub(crate) use self::compressed::{Frame, ItemValue};
 use crate::UnixMillis;
 use crate::collection::tree::Tree;
 use crate::table::access::Access;
@@ -27,7 +31,7 @@ pub(crate) use crate::table::value_type::ValueKind;
 #[derive(Clone, Copy)]
 pub(crate) struct ItemParts<'a> {
     pub(crate) key: &'a [u8],
-    pub(crate) value: &'a [u8],
+    pub(crate) value: ItemValue<'a>,
     /// The records of a large collection, whose value is empty. A new item gets a clone.
     pub(crate) tree: Option<&'a Tree>,
     pub(crate) deadline: Option<UnixMillis>,
@@ -43,9 +47,9 @@ pub(crate) struct ItemParts<'a> {
 /// the item is borrowed mutably. With [`FLAG_TREE`], the header has a pointer from `Box<Tree>`, which the item owns.
 pub(crate) struct Item(NonNull<u8>);
 
-// SAFETY: an item is the only owner of its allocation and its box, and a tree is `Send`.
+// SAFETY: an item is the only owner of its allocation and its box, a tree is `Send`, and a codec is `Send` and `Sync`.
 unsafe impl Send for Item {}
-// SAFETY: through `&Item` only the access word changes, which is atomic, and a tree is `Sync`.
+// SAFETY: through `&Item` only the access word changes, which is atomic, and a tree and a codec are `Sync`.
 unsafe impl Sync for Item {}
 
 const CACHE_LINE_BYTES: usize = 64;
@@ -67,12 +71,16 @@ const FLAG_META: u8 = 8;
 const KIND_SHIFT: u32 = 4;
 
 impl Item {
+    #[inline]
     pub(crate) fn new(parts: ItemParts<'_>) -> Self {
-        Self::with_value_len(parts, parts.value.len())
+        match parts.value {
+            ItemValue::Plain(value) => Self::with_value_len(parts, value, value.len()),
+            ItemValue::Compressed(frame) => Self::with_frame(parts, frame),
+        }
     }
 
-    /// An item whose value starts with that of `parts`. The caller must write the rest of it before any read.
-    fn with_value_len(parts: ItemParts<'_>, value_len: usize) -> Self {
+    /// An item whose value begins with `start`. The caller must write the rest of it before any read.
+    fn with_value_len(parts: ItemParts<'_>, start: &[u8], value_len: usize) -> Self {
         let flags = (if parts.deadline.is_some() { FLAG_DEADLINE } else { 0 })
             | long_flag(parts.key.len(), value_len)
             | (if parts.meta.is_none() { 0 } else { FLAG_META })
@@ -100,7 +108,7 @@ impl Item {
         }
         item.write(header_bytes(flags), entry_meta);
         item.write(key_at, parts.key);
-        item.write(key_at + parts.key.len(), &parts.value[..value_len.min(parts.value.len())]);
+        item.write(key_at + parts.key.len(), &start[..value_len.min(start.len())]);
         item
     }
 
@@ -121,13 +129,28 @@ impl Item {
         self.slice(self.key_at(), self.key_len())
     }
 
+    /// The plain value.
     #[inline]
-    pub(crate) fn value(&self) -> &[u8] {
-        self.slice(self.value_at(), self.value_len())
+    pub(crate) fn value(&self) -> Cow<'_, [u8]> {
+        self.stored_value().expand()
     }
 
     #[inline]
-    pub(crate) fn value_len(&self) -> usize {
+    fn stored_value(&self) -> ItemValue<'_> {
+        self.frame()
+            .map_or_else(|| ItemValue::Plain(self.uncompressed_value()), ItemValue::Compressed)
+    }
+
+    /// The value of an item that cannot be compressed: it is no string, or its store has no compressor.
+    #[inline]
+    pub(crate) fn uncompressed_value(&self) -> &[u8] {
+        assert!(!self.is_compressed(), "a frame is no value");
+        self.slice(self.value_at(), self.stored_len())
+    }
+
+    /// The length of the value in its present form.
+    #[inline]
+    pub(crate) fn stored_len(&self) -> usize {
         match self.flags() & FLAG_LONG {
             0 => u16::from_ne_bytes(self.header(VALUE_LEN_AT)).into(),
             _ => u32::from_ne_bytes(self.header(LONG_VALUE_LEN_AT)) as usize,
@@ -163,7 +186,7 @@ impl Item {
     }
 
     pub(crate) fn kind(&self) -> ValueKind {
-        ValueKind::from_code(self.flags() >> KIND_SHIFT).expect("only valid codes are stored")
+        ValueKind::from_code(self.flags() >> KIND_SHIFT).unwrap_or(ValueKind::Plain)
     }
 
     /// Returns true for a negative entry.
@@ -223,9 +246,9 @@ impl Item {
         item_class(self.bytes_used()) + self.tree().map_or(0, Tree::bytes)
     }
 
-    /// As [`Self::bytes`], with an upper bound of the [plain](crate::collection::plain) form of a tree.
+    /// As [`Self::expanded_bytes`], with an upper bound of the [plain](crate::collection::plain) form of a tree.
     pub(crate) fn plain_bytes(&self) -> usize {
-        size_class(self.bytes_used()) + self.tree().map_or(0, Tree::plain_bytes_max)
+        size_class(self.expanded_bytes_used()) + self.tree().map_or(0, Tree::plain_bytes_max)
     }
 
     /// Address of the item: unique among the items that exist at the same time.
@@ -236,7 +259,7 @@ impl Item {
     pub(crate) fn parts(&self) -> ItemParts<'_> {
         ItemParts {
             key: self.key(),
-            value: self.value(),
+            value: self.stored_value(),
             tree: self.tree(),
             deadline: self.deadline(),
             kind: self.kind(),
@@ -256,14 +279,16 @@ impl Item {
     /// The value, for changes in place.
     #[inline]
     pub(crate) fn value_mut(&mut self) -> &mut [u8] {
-        let (at, len) = (self.value_at(), self.value_len());
+        self.make_plain();
+        let (at, len) = (self.value_at(), self.stored_len());
         // SAFETY: within the initialised bytes, as for `slice`; borrowed mutably as long as `self` is.
         unsafe { std::slice::from_raw_parts_mut(self.0.as_ptr().add(at), len) }
     }
 
     /// Appends these bytes to the value, then `zeros_count` zeros.
     pub(crate) fn extend_value(&mut self, bytes: &[u8], zeros_count: usize) {
-        let before = self.value_len();
+        self.make_plain();
+        let before = self.stored_len();
         self.resize_value(before + bytes.len() + zeros_count);
         let at = self.value_at() + before;
         self.write(at, bytes);
@@ -272,7 +297,8 @@ impl Item {
 
     /// Replaces a range of the value by bytes of any length.
     pub(crate) fn splice_value(&mut self, range: Range<usize>, bytes: &[u8]) {
-        let before = self.value_len();
+        self.make_plain();
+        let before = self.stored_len();
         if bytes.len() > range.len() {
             self.extend_value(&[], bytes.len() - range.len());
         }
@@ -289,15 +315,17 @@ impl Item {
     /// The item must not have a tree.
     pub(crate) fn set_value(&mut self, value: &[u8], kind: ValueKind) {
         debug_assert!(self.tree().is_none(), "a tree has no value");
+        self.release_codec();
         self.resize_value(value.len());
         let at = self.value_at();
         self.write(at, value);
-        self.set_kind(kind);
+        self.write_kind(kind as u8);
     }
 
     /// Writes `bytes` at `offset` of the value. The value grows if necessary; a gap is filled with zeros.
     pub(crate) fn write_value(&mut self, offset: usize, bytes: &[u8]) {
-        let before = self.value_len();
+        self.make_plain();
+        let before = self.stored_len();
         if offset + bytes.len() > before {
             self.resize_value(offset + bytes.len());
             let at = self.value_at() + before;
@@ -321,7 +349,12 @@ impl Item {
     }
 
     pub(crate) fn set_kind(&mut self, kind: ValueKind) {
-        let flags = self.flags() & !(u8::MAX << KIND_SHIFT) | (kind as u8) << KIND_SHIFT;
+        self.make_plain();
+        self.write_kind(kind as u8);
+    }
+
+    fn write_kind(&mut self, code: u8) {
+        let flags = self.flags() & !(u8::MAX << KIND_SHIFT) | code << KIND_SHIFT;
         self.write(FLAGS_AT, &[flags]);
     }
 
@@ -333,7 +366,7 @@ impl Item {
         if self.flags() & FLAG_LONG != long_flag(self.key_len(), value_len)
             || before != after && after.size() <= COPIED_BYTES_MAX && self.tree_pointer().is_none()
         {
-            *self = Self::with_value_len(self.parts(), value_len);
+            *self = Self::with_value_len(self.parts(), self.uncompressed_value(), value_len);
         } else if before != after {
             // SAFETY: the item was allocated with `before` (invariant), whose alignment is that of `after`;
             // the new size is not zero, and `layout_of` has checked it.
@@ -399,7 +432,7 @@ impl Item {
 
     #[inline]
     fn bytes_used(&self) -> usize {
-        self.value_at() + self.value_len()
+        self.value_at() + self.stored_len()
     }
 
     fn access_word(&self) -> &AtomicU32 {
@@ -430,6 +463,7 @@ impl Item {
 
 impl Drop for Item {
     fn drop(&mut self) {
+        self.release_codec();
         if let Some(pointer) = self.tree_pointer() {
             // SAFETY: the item owns the box (invariant), which is not used afterwards.
             drop(unsafe { Box::from_raw(pointer) });

@@ -41,15 +41,26 @@ impl<'s> Reader<'s> {
     /// `MGET`. As in Redis, it returns `Nil` for a value that is not a string.
     #[inline(never)]
     pub(crate) fn values(&self, keys: &[&[u8]]) -> Reply<'s> {
-        let mut values = Vec::with_capacity(keys.len());
+        let (mut values, mut compressed) = (Vec::with_capacity(keys.len()), Vec::new());
         self.find_each(keys, |item, hash| {
             self.count_read(keys[values.len()], hash, item);
             let item = item.inspect(|item| self.touch(item, hash));
-            let value = item.filter(|item| item.kind().is_string()).map(Item::value);
+            compressed.extend(item.filter(|it| it.is_compressed()).map(|it| (values.len(), it)));
+            let value = item
+                .filter(|it| it.kind().is_string() && !it.is_compressed())
+                .map(Item::uncompressed_value);
             // For the encoding of the reply: the end of a value may be beyond the lines that are loaded.
             let value = value.inspect(|value| prefetch(*value));
             values.push(value.map_or(Reply::Nil, |value| Reply::Bulk(Cow::Borrowed(value))));
         });
+        if let Err(error) =
+            self.limits.check_expanded(compressed.iter().map(|(_, it)| it.value_len()).sum())
+        {
+            return Reply::Error(error);
+        }
+        for (at, item) in compressed {
+            values[at] = Reply::Bulk(self.string_of(item));
+        }
         Reply::Array(values)
     }
 

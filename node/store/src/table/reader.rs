@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use scatterhoard_ring::{Slot, SlotRange};
 
+use crate::compression::schedule::Schedule;
 use crate::observe::hit_ratio::sampler::Sampler;
 use crate::operation::limits::Limits;
 use crate::operation::lookup::Lookup;
@@ -44,6 +45,7 @@ impl Store {
             touches,
             counting,
             sampler: self.sampler.as_deref(),
+            compression: self.compression.as_deref(),
         }
     }
 
@@ -118,6 +120,8 @@ pub(crate) struct Reader<'s> {
     pub(crate) counting: Counting,
     /// `None`: reads do not count for the hit ratio.
     pub(crate) sampler: Option<&'s Sampler>,
+    /// `None`: no key becomes hot.
+    pub(crate) compression: Option<&'s Schedule>,
 }
 
 impl<'s> Reader<'s> {
@@ -191,6 +195,7 @@ impl<'s> Reader<'s> {
         if mode != LookupMode::Wait {
             let found = at.map(|at| table.item(at)).filter(|item| table.is_live(item, self.now));
             self.count_read(key, hash, found);
+            found.into_iter().for_each(|item| self.record_expansion(item));
         }
         let reply = |mode| table.lookup(at, key, self.now).reply(mode);
         let missed = || Lookup::Missing.reply(LookupMode::Peek);

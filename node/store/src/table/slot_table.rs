@@ -5,6 +5,7 @@
 //! the bits in reverse order. It depends only on the key and the seed, so scans and snapshots that continue
 //! from a place remain valid when the slot grows and when the leader changes.
 
+mod compression;
 mod defrag;
 mod expire;
 mod log_switch;
@@ -52,9 +53,17 @@ pub struct Usage {
     pub bytes: usize,
     /// Memory of pending writes to databases. Not part of `bytes`.
     pub pending_bytes: usize,
+    /// Memory that the compressed strings would take in addition if they were plain.
+    pub saved_bytes: isize,
 }
 
 impl Usage {
+    /// [`Self::bytes`] without compression: for disks, transfers and limits.
+    #[must_use]
+    pub const fn expanded_bytes(self) -> usize {
+        self.bytes.wrapping_add_signed(self.saved_bytes)
+    }
+
     /// Number of items, including negative entries.
     pub(crate) fn entries_count(self) -> usize {
         self.keys_count + self.negatives_count
@@ -62,6 +71,9 @@ impl Usage {
 
     fn add(&mut self, item: &Item) {
         self.bytes += item.bytes();
+        if item.is_compressed() {
+            self.saved_bytes += item.saved_bytes();
+        }
         if item.is_negative() {
             self.negatives_count += 1;
         } else {
@@ -72,6 +84,9 @@ impl Usage {
 
     fn subtract(&mut self, item: &Item) {
         self.bytes -= item.bytes();
+        if item.is_compressed() {
+            self.saved_bytes -= item.saved_bytes();
+        }
         if item.is_negative() {
             self.negatives_count -= 1;
         } else {
@@ -117,6 +132,7 @@ impl SlotTable {
             negatives_count: 0,
             bytes: 0,
             pending_bytes: 0,
+            saved_bytes: 0,
         };
         Self {
             buckets: Vec::new(),

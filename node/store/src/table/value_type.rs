@@ -70,7 +70,7 @@ impl ValueType {
     }
 }
 
-/// Kind of a value: its type and its representation. The number is its code in items and in snapshots, below 16.
+/// Kind of a value: its type and its representation. The number is its code in items and in snapshots, below 15.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ValueKind {
     /// A string that was written as a whole.

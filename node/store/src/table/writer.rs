@@ -8,7 +8,7 @@ use crate::reclaim::adaptive::Adaptive;
 use crate::store::EntryScope;
 use crate::table::access::{Access, Counting};
 use crate::table::entry_meta::EntryMeta;
-use crate::table::item::{Item, ItemParts, ValueKind};
+use crate::table::item::{Item, ItemParts, ItemValue, ValueKind};
 use crate::table::key_hash::KeyHash;
 use crate::table::reader::{Reader, Tables};
 use crate::table::slot_table::{EntryRef, SlotTable};
@@ -133,6 +133,7 @@ impl Writer<'_> {
             touches: true,
             counting,
             sampler: None,
+            compression: None,
         }
     }
 
@@ -280,6 +281,6 @@ impl Writer<'_> {
 impl<'a> NewEntry<'a> {
     fn parts(self, key: &'a [u8], access: Access) -> ItemParts<'a> {
         let Self { value, deadline, kind, meta } = self;
-        ItemParts { key, value, tree: None, deadline, kind, access, meta }
+        ItemParts { key, value: ItemValue::Plain(value), tree: None, deadline, kind, access, meta }
     }
 }

@@ -173,7 +173,8 @@ impl Writer<'_> {
     ) -> Outcome {
         let (mut length, mut total) = (0, 0);
         for key in sources {
-            let bytes = self.string_or_empty(key)?.len();
+            let key_slot = self.find_key(key);
+            let bytes = self.string_at(key_slot)?.map_or(0, |at| self.table.item(at).value_len());
             (length, total) = (length.max(bytes), total + bytes);
         }
         if total > SOURCES_BYTES_MAX.max(self.value_bytes_max) {
@@ -184,17 +185,18 @@ impl Writer<'_> {
             self.remove(target);
             return Ok(Reply::Int(0));
         }
-        let mut combination = Combination::new(operator, self.string_or_empty(sources[0])?, length);
+        let mut combination =
+            Combination::new(operator, &self.string_or_empty(sources[0])?, length);
         for key in &sources[1..] {
-            combination.add(self.string_or_empty(key)?);
+            combination.add(&self.string_or_empty(key)?);
         }
         let (target, value) = (self.find_key(to), combination.finish());
         self.put(target, NewEntry { kind: ValueKind::Modified, ..NewEntry::plain(&value, None) });
         Ok(Reply::Int(length as i64))
     }
 
-    fn string_or_empty(&mut self, key: &[u8]) -> Result<&[u8], OpError> {
+    fn string_or_empty(&mut self, key: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, OpError> {
         let key_slot = self.find_key(key);
-        Ok(self.string_at(key_slot)?.map_or(&[][..], |at| self.table.item(at).value()))
+        Ok(self.string_at(key_slot)?.map(|at| self.table.item(at).value()).unwrap_or_default())
     }
 }

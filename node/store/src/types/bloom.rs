@@ -378,7 +378,8 @@ impl<'s> Reader<'s> {
 
 /// The filter in an item of that kind.
 pub(crate) fn filter_of(item: &Item) -> BloomFilter<'_> {
-    BloomFilter::parse(item.value()).expect("filters are validated when they are stored")
+    BloomFilter::parse(item.uncompressed_value())
+        .expect("filters are validated when they are stored")
 }
 
 #[cfg(test)]

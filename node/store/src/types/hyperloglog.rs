@@ -51,10 +51,15 @@ impl Union {
     }
 }
 
+fn parse_or_empty(value: Option<&[u8]>) -> Result<HyperLogLog<'_>, OpError> {
+    value.map_or(Ok(HyperLogLog::EMPTY), HyperLogLog::parse)
+}
+
 impl Writer<'_> {
     pub(crate) fn add_to_hyperloglog(&mut self, key: &[u8], elements: &[&[u8]]) -> Outcome {
         let key_slot = self.find_key(key);
-        let (at, before) = (self.string_at(key_slot)?, self.hyperloglog_at(key_slot)?);
+        let (at, value) = (self.string_at(key_slot)?, self.string_value(key_slot)?);
+        let before = parse_or_empty(value.as_deref())?;
         let mut updates = elements.iter().map(|element| register_of(element)).peekable();
         if let (Some(at), Encoding::Dense) = (at, before.encoding()) {
             while updates.next_if(|it| it.rank <= before.dense_rank(it.index)).is_some() {}
@@ -78,17 +83,13 @@ impl Writer<'_> {
         let mut union = Union::new();
         for key in std::iter::once(&to).chain(sources) {
             let key_slot = self.find_key(key);
-            union.add(self.string_at(key_slot)?.map(|at| self.table.item(at).value()))?;
+            union.add(self.string_value(key_slot)?.as_deref())?;
         }
         let target = self.find_key(to);
-        let value = union.registers.encode(self.hyperloglog_at(target)?, union.encoding);
+        let value = union
+            .registers
+            .encode(parse_or_empty(self.string_value(target)?.as_deref())?, union.encoding);
         self.put_hyperloglog(target, &value).map(|()| Reply::Ok)
-    }
-
-    /// A missing value is empty.
-    fn hyperloglog_at(&self, key_slot: KeySlot<'_>) -> Result<HyperLogLog<'_>, OpError> {
-        let value = self.string_at(key_slot)?.map(|at| self.table.item(at).value());
-        value.map_or(Ok(HyperLogLog::EMPTY), HyperLogLog::parse)
     }
 
     /// Keeps the deadline and the tags.
@@ -114,7 +115,8 @@ impl<'s> Reader<'s> {
         }
         let mut union = Union::new();
         for key in keys {
-            let add = |value| union.add(value).map_or_else(Reply::Error, |()| Reply::Ok);
+            let add =
+                |value: Option<&[u8]>| union.add(value).map_or_else(Reply::Error, |()| Reply::Ok);
             if let error @ Reply::Error(_) = self.with_string(key, add) {
                 return error;
             }

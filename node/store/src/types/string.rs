@@ -34,6 +34,14 @@ impl Writer<'_> {
         Ok(reply)
     }
 
+    /// The value of a key. Returns an error if it is not a string.
+    pub(crate) fn string_value(
+        &self,
+        key_slot: KeySlot<'_>,
+    ) -> Result<Option<Cow<'_, [u8]>>, OpError> {
+        Ok(self.string_at(key_slot)?.map(|at| self.table.item(at).value()))
+    }
+
     /// The reply to a set of this key. Must be called before the set.
     pub(crate) fn set_reply(&self, key_slot: KeySlot<'_>, is_met: bool, kind: SetReply) -> Outcome {
         Ok(match kind {
@@ -52,15 +60,15 @@ impl Writer<'_> {
         key_slot: KeySlot<'_>,
         when: SetCondition<'_>,
     ) -> Result<bool, OpError> {
-        let current = || self.string_at(key_slot).map(|at| Some(self.table.item(at?).value()));
+        let current = || self.string_value(key_slot);
         Ok(match when {
             SetCondition::Always => true,
             SetCondition::Absent => key_slot.value_at.is_none(),
             SetCondition::Present => key_slot.value_at.is_some(),
-            SetCondition::Equal(value) => current()? == Some(value),
-            SetCondition::NotEqual(value) => current()? != Some(value),
-            SetCondition::DigestEqual(digest) => has_digest(current()?, digest)?,
-            SetCondition::DigestNotEqual(digest) => !has_digest(current()?, digest)?,
+            SetCondition::Equal(value) => current()?.as_deref() == Some(value),
+            SetCondition::NotEqual(value) => current()?.as_deref() != Some(value),
+            SetCondition::DigestEqual(digest) => has_digest(current()?.as_deref(), digest)?,
+            SetCondition::DigestNotEqual(digest) => !has_digest(current()?.as_deref(), digest)?,
         })
     }
 
@@ -98,7 +106,7 @@ impl Writer<'_> {
     pub(crate) fn add(&mut self, key: &[u8], delta: i64) -> Outcome {
         let key_slot = self.find_key(key);
         let before = match self.string_at(key_slot)? {
-            Some(at) => parse_integer(self.table.item(at).value()).ok_or(OpError::NotAnInteger)?,
+            Some(at) => parse_integer(&self.table.item(at).value()).ok_or(OpError::NotAnInteger)?,
             None => 0,
         };
         let sum = before.checked_add(delta).ok_or(OpError::Overflow)?;
@@ -109,8 +117,8 @@ impl Writer<'_> {
     pub(crate) fn add_float(&mut self, key: &[u8], delta: LongDouble) -> Outcome {
         let key_slot = self.find_key(key);
         let at = self.string_at(key_slot)?;
-        let before = at.map_or(&b"0"[..], |at| self.table.item(at).value());
-        let before = LongDouble::parse(before).ok_or(OpError::NotAFloat)?;
+        let before = at.map_or(Cow::Borrowed(&b"0"[..]), |at| self.table.item(at).value());
+        let before = LongDouble::parse(&before).ok_or(OpError::NotAFloat)?;
         let sum = before.checked_add(delta).ok_or(OpError::NanOrInfinity)?.to_string();
         self.put_value(key_slot, sum.as_bytes());
         Ok(Reply::Bulk(Cow::Owned(sum.into_bytes())))
@@ -154,7 +162,7 @@ impl Writer<'_> {
 
     fn value_reply(&self, key_slot: KeySlot<'_>) -> Outcome {
         Ok(match self.string_at(key_slot)? {
-            Some(at) => Reply::Bulk(Cow::Owned(self.table.item(at).value().to_vec())),
+            Some(at) => Reply::Bulk(Cow::Owned(self.table.item(at).value().into_owned())),
             None => Reply::Nil,
         })
     }
@@ -170,25 +178,40 @@ impl Writer<'_> {
 
 impl<'s> Reader<'s> {
     pub(crate) fn value(&self, key: &[u8]) -> Reply<'s> {
-        self.with_string(key, |value| value.map_or(Reply::Nil, |it| Reply::Bulk(Cow::Borrowed(it))))
+        self.with_string_item(key, |item| {
+            item.map_or(Reply::Nil, |it| Reply::Bulk(self.string_of(it)))
+        })
     }
 
     /// Builds a reply from a string value, or from `None` if the key does not exist.
     pub(crate) fn with_string(
         &self,
         key: &[u8],
-        to_reply: impl FnOnce(Option<&'s [u8]>) -> Reply<'s>,
+        to_reply: impl FnOnce(Option<&[u8]>) -> Reply<'s>,
+    ) -> Reply<'s> {
+        self.with_string_item(key, |item| to_reply(item.map(|it| self.string_of(it)).as_deref()))
+    }
+
+    /// As [`Self::with_string`], without expanding the value.
+    pub(crate) fn with_string_item(
+        &self,
+        key: &[u8],
+        to_reply: impl FnOnce(Option<&'s Item>) -> Reply<'s>,
     ) -> Reply<'s> {
         match self.find_and_touch(key) {
             Some(item) if !item.kind().is_string() => Reply::Error(OpError::WrongType),
-            item => to_reply(item.map(Item::value)),
+            item => to_reply(item),
         }
     }
 
     pub(crate) fn value_range(&self, key: &[u8], first: i64, last: i64) -> Reply<'s> {
-        self.with_string(key, |value| {
-            let value = value.unwrap_or_default();
-            Reply::Bulk(Cow::Borrowed(&value[clip_range(value.len(), first, last)]))
+        self.with_string_item(key, |item| {
+            let value = item.map(|it| self.string_of(it)).unwrap_or_default();
+            let range = clip_range(value.len(), first, last);
+            Reply::Bulk(match value {
+                Cow::Borrowed(value) => Cow::Borrowed(&value[range]),
+                Cow::Owned(value) => Cow::Owned(value[range].to_vec()),
+            })
         })
     }
 }

@@ -107,7 +107,7 @@ impl Model {
         };
         let left = |until: u64| until.saturating_sub(now);
         let (lives_ms, soft_ms) = (held.deadline.map(left), held.soft.map(left));
-        match (&held.value, soft_ms) {
+        match (held.value.as_deref().map(Into::into), soft_ms) {
             (None, _) => Lookup::Negative { ttl_ms: lives_ms },
             (Some(value), Some(0)) => {
                 Lookup::Stale { value, ttl_ms: lives_ms, lease_ttl_ms: loading_ms }

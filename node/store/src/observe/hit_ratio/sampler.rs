@@ -79,7 +79,8 @@ impl Sampler {
         let meta = table.slot_meta().filter(|_| item.meta().has_tags());
         let meta_bytes = meta.map_or(0, |it| it.bytes() / table.usage().entries_count().max(1));
         Some(SampledValue {
-            bytes: (item.bytes() + table.bucket_for(hash).map_or(0, share) + meta_bytes) as u64,
+            bytes: (item.expanded_bytes() + table.bucket_for(hash).map_or(0, share) + meta_bytes)
+                as u64,
             deadline_ms: deadline.map_or(NEVER, UnixMillis::millis),
             tags: Tags::new(item.meta().tags().map(Tag::hash)),
         })

@@ -219,12 +219,12 @@ impl Writer<'_> {
         }
         let mut replies = Vec::new();
         let mut update = |item: &mut Item| {
-            let mut is_changed = item.value().len() < length;
+            let mut is_changed = item.value_len() < length;
             item.write_value(length, b"");
             for (field, op) in ops {
-                let before = field.get(item.value());
+                let before = field.get(item.value_mut());
                 replies.push(field.apply(item.value_mut(), *op));
-                is_changed |= field.get(item.value()) != before;
+                is_changed |= field.get(item.value_mut()) != before;
             }
             is_changed
         };

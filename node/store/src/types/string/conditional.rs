@@ -12,7 +12,7 @@ fn digest(value: &[u8]) -> Vec<u8> {
     format!("{:0DIGEST_DIGITS$x}", xxh3_64(value)).into_bytes()
 }
 
-pub(crate) fn digest_reply(value: Option<&[u8]>) -> Reply<'_> {
+pub(crate) fn digest_reply<'r>(value: Option<&[u8]>) -> Reply<'r> {
     value.map_or(Reply::Nil, |value| Reply::Bulk(digest(value).into()))
 }
 

@@ -101,7 +101,8 @@ impl Writer<'_> {
         let key_slot = self.find_key(key);
         let item = self.string_at(key_slot)?.map(|at| self.table.item(at));
         let (exists, before) = (item.is_some(), item.and_then(|item| item.deadline()));
-        let Sum { text, reply, event } = increment.add_to(item.map_or(b"0", |it| it.value()))?;
+        let Sum { text, reply, event } =
+            increment.add_to(item.map(|it| it.value()).as_deref().unwrap_or(b"0"))?;
         let reply = Reply::Tuple(reply.into());
         let Some(text) = text else { return Ok(reply) };
         let expiry = match (increment.expiry, before) {

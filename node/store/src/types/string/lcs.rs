@@ -38,7 +38,7 @@ impl<'s> Reader<'s> {
         if items.iter().flatten().any(|item| !item.kind().is_string()) {
             return Reply::Error(OpError::LcsWrongType);
         }
-        let [a, b] = items.map(|item| item.map_or(&[][..], Item::value));
+        let [a, b] = &items.map(|item| item.map(Item::value).unwrap_or_default());
         let cells_count = (a.len() + 1).saturating_mul(b.len() + 1);
         if cells_count > CELLS_MAX.min(value_bytes_max / REDIS_CELL_BYTES) {
             return Reply::Error(OpError::LcsTooLarge);

@@ -1,0 +1,251 @@
+//! The compressor of a node: its mode, its dictionaries, and the choice of values that are worth an attempt.
+
+use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use super::codec::Codec;
+use super::training::{Review, Trainer};
+use crate::table::item::{Frame, Item, ItemParts, ItemValue, ValueKind};
+
+/// Shorter values gain too little. A longer one would take more than a few milliseconds.
+pub(crate) const VALUE_BYTES: RangeInclusive<usize> = 128..=256 << 10;
+
+/// After this many failures in a row, only one in [`PROBE_INTERVAL`] values of that size is tried, until one shrinks.
+const FAILURES_MAX: u32 = 64;
+const PROBE_INTERVAL: u32 = 128;
+
+/// Maximum number of dictionaries of a node. Each takes about half a megabyte with its tables.
+const DICTIONARIES_MAX: usize = 8;
+
+/// The compression of strings in memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Compression {
+    /// New values stay plain.
+    #[default]
+    No,
+    /// Each value is compressed on its own.
+    Zstd,
+    /// Values are compressed with a dictionary that the node trains on them.
+    Dictionary,
+}
+
+impl Compression {
+    /// All modes, from the weakest.
+    pub const ALL: &[Self] = &[Self::No, Self::Zstd, Self::Dictionary];
+
+    /// The name in `--compression`.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::No => "no",
+            Self::Zstd => "zstd",
+            Self::Dictionary => "dictionary",
+        }
+    }
+}
+
+/// For tests: strings are compressed by their write, even if they grow, and each review replaces the dictionary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ForcedCompression {
+    /// One in this many writes is affected.
+    pub one_in: u64,
+    /// Selects them.
+    pub seed: u64,
+}
+
+/// The compressor of all stores of a node.
+#[derive(Default)]
+pub struct Compressor {
+    state: Mutex<State>,
+    is_on: AtomicBool,
+    /// Increases when values may shrink further.
+    epoch: AtomicU64,
+    /// Values that were not compressed since the last success, by the logarithm of their length.
+    failures: [AtomicU32; VALUE_BYTES.end().ilog2() as usize + 1],
+    pub(super) forced: Option<ForcedCompression>,
+}
+
+#[derive(Default)]
+struct State {
+    mode: Compression,
+    codec: Arc<Codec>,
+    /// Oldest first.
+    dictionaries: Vec<Weak<Codec>>,
+    /// Only in the mode `dictionary`.
+    trainer: Option<Trainer>,
+}
+
+impl Compressor {
+    /// A compressor in the mode `no`.
+    #[must_use]
+    pub fn new(forced: Option<ForcedCompression>) -> Self {
+        Self { forced, ..Self::default() }
+    }
+
+    /// Sets the mode. Values that are compressed stay so.
+    pub fn set_mode(&self, mode: Compression) {
+        let mut state = self.lock();
+        if std::mem::replace(&mut state.mode, mode) != mode {
+            state.trainer = (mode == Compression::Dictionary).then(Trainer::default);
+            if mode == Compression::Zstd {
+                state.codec = Arc::default();
+            }
+            self.is_on.store(mode != Compression::No, Ordering::Relaxed);
+            self.begin_epoch();
+        }
+    }
+
+    /// Number of dictionaries in memory.
+    #[must_use]
+    pub fn dictionaries_count(&self) -> usize {
+        self.lock().dictionaries.iter().filter(|it| it.strong_count() > 0).count()
+    }
+
+    /// Returns a review of the dictionary if one is due. Pass it to [`Self::review`].
+    #[must_use]
+    pub fn due_review(&self) -> Option<Review> {
+        let state = &mut *self.lock();
+        state.trainer.as_mut()?.due_review(&state.codec, self.forced.is_some())
+    }
+
+    /// Runs a review, which can take a second. Returns true if it has replaced the dictionary.
+    pub fn review(&self, review: Review) -> bool {
+        let verdict = review.run();
+        let state = &mut *self.lock();
+        let Some(codec) = state.trainer.as_mut().and_then(|it| it.finish(verdict)) else {
+            return false;
+        };
+        state.dictionaries.retain(|it| it.strong_count() > 0);
+        // Otherwise a copy has kept the retired one, or the pass has missed an item. Another pass makes room for the next.
+        let has_room = state.dictionaries.len() < DICTIONARIES_MAX;
+        if has_room {
+            state.codec = Arc::new(codec);
+            state.dictionaries.push(Arc::downgrade(&state.codec));
+        }
+        let surplus = state.dictionaries.iter().rev().skip(DICTIONARIES_MAX - 1);
+        surplus
+            .filter_map(Weak::upgrade)
+            .for_each(|it| it.is_retired.store(true, Ordering::Relaxed));
+        self.begin_epoch();
+        has_room
+    }
+
+    /// Returns false in the mode `no`.
+    #[must_use]
+    pub fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.epoch.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if the first dictionary is still to come.
+    pub(super) fn is_untrained(&self) -> bool {
+        self.lock().trainer.as_ref().is_some_and(Trainer::is_untrained)
+    }
+
+    /// Asks for a review with the latest values.
+    pub(super) fn request_review(&self) {
+        self.lock().trainer.iter_mut().for_each(Trainer::request_review);
+    }
+
+    /// Returns true if no review is requested or running, and this is still the epoch.
+    pub(super) fn is_settled_in(&self, epoch: u64) -> bool {
+        let state = self.lock();
+        state.trainer.as_ref().is_none_or(Trainer::is_settled) && self.epoch() == epoch
+    }
+
+    /// Returns true if a value of this length is worth an attempt. Otherwise it counts as a failure.
+    #[inline]
+    pub(super) fn admits(&self, length: usize) -> bool {
+        if !VALUE_BYTES.contains(&length) {
+            return false;
+        }
+        let failures = &self.failures[length.ilog2() as usize];
+        let count = failures.load(Ordering::Relaxed);
+        if count >= FAILURES_MAX {
+            failures.store(count.wrapping_add(1), Ordering::Relaxed);
+        }
+        count < FAILURES_MAX || count.is_multiple_of(PROBE_INTERVAL)
+    }
+
+    /// Returns true if an item is compressed, but not with the current codec.
+    pub(super) fn is_outdated(&self, item: &Item) -> bool {
+        item.frame().is_some_and(|it| !std::ptr::eq(it.codec(), &*self.lock().codec))
+    }
+
+    /// Returns a better form of a string. A plain one becomes a sample.
+    pub(super) fn shrink(&self, item: &Item) -> Option<Item> {
+        let compressed = self.compress(item);
+        if let Some(frame) = item.frame() {
+            let is_retired = frame.codec().is_retired.load(Ordering::Relaxed);
+            let best = if is_worthwhile(&compressed) || self.forced.is_some() {
+                compressed
+            } else {
+                item.expanded()
+            };
+            return (is_retired || best.bytes() < item.bytes()).then_some(best);
+        }
+        let failures = self.failures_of(item);
+        if is_worthwhile(&compressed) {
+            failures.store(0, Ordering::Relaxed);
+            return Some(compressed);
+        }
+        // Small values shrink only with a dictionary.
+        if failures.load(Ordering::Relaxed) < FAILURES_MAX && !self.is_untrained() {
+            failures.fetch_add(1, Ordering::Relaxed);
+        }
+        None
+    }
+
+    /// Returns the form of a string with the current codec. A plain one becomes a sample.
+    pub(super) fn compress(&self, item: &Item) -> Item {
+        let (value, mut state) = (item.value(), self.lock());
+        if let Some(trainer) = state.trainer.as_mut().filter(|_| item.frame().is_none()) {
+            let is_probe = self.failures_of(item).load(Ordering::Relaxed) > FAILURES_MAX;
+            trainer.add_sample(&value, if is_probe { PROBE_INTERVAL as usize } else { 1 });
+        }
+        let codec = Arc::clone(&state.codec);
+        drop(state);
+        compress_with(&codec, item, &value)
+    }
+
+    fn failures_of(&self, item: &Item) -> &AtomicU32 {
+        &self.failures[item.value_len().clamp(1, *VALUE_BYTES.end()).ilog2() as usize]
+    }
+
+    fn begin_epoch(&self) {
+        self.failures.iter().for_each(|count| count.store(0, Ordering::Relaxed));
+        self.epoch.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns true for a plain string that may be compressed. `PFADD` changes a HyperLogLog in place, whatever has written it.
+pub(super) fn is_candidate(item: &Item) -> bool {
+    item.kind() == ValueKind::Plain
+        && item.frame().is_none()
+        && VALUE_BYTES.contains(&item.value_len())
+        && !item.value().starts_with(b"HYLL")
+}
+
+/// The compressed form of an item with this value.
+pub(super) fn compress_with(codec: &Arc<Codec>, item: &Item, value: &[u8]) -> Item {
+    codec.compress(value, |bytes| {
+        Item::new(ItemParts {
+            value: ItemValue::Compressed(Frame::new(codec, bytes)),
+            ..item.parts()
+        })
+    })
+}
+
+/// Returns true if a compressed item saves a quarter. Less is not worth the time of its reads.
+pub(super) fn is_worthwhile(item: &Item) -> bool {
+    4 * item.bytes() <= 3 * item.expanded_bytes()
+}
