@@ -9,9 +9,9 @@ use futures_util::future::BoxFuture;
 use scatterhoard_node::{Environment, Node, settings};
 
 pub use scatterhoard_node::{
-    AnyKeyOrder, AnyKeyReads, ClientListener, ClusterVersion, DatabaseSet, EventFilter,
-    InvalidDatabaseSet, LostMajority, NodeConfig, NodeOptions, PersistenceMode, Policy,
-    PreferredEndpoint, Requirement, Roles, Secret, SecretError, Sharding, StartError,
+    AnyKeyOrder, AnyKeyReads, ClientListener, ClusterVersion, Compression, DatabaseSet,
+    EventFilter, InvalidDatabaseSet, LostMajority, NodeConfig, NodeOptions, PersistenceMode,
+    Policy, PreferredEndpoint, Requirement, Roles, Secret, SecretError, Sharding, StartError,
     TlsClientUser, UnknownEventClass, UnknownPolicy, Weight,
 };
 

@@ -323,7 +323,12 @@ fn node_meta(node: u16) -> NodeMeta {
         },
         epoch: Epoch { generation: Generation::new(1), index: 1 },
         leaderships: vec![LeaderHint { group, generation: Generation::new(1), term: 4 }],
-        memory: MemoryAdvert { used_bytes: 1 << 20, limit_bytes: 0, evicts: false },
+        memory: MemoryAdvert {
+            used_bytes: 1 << 20,
+            limit_bytes: 0,
+            evicts: false,
+            ..MemoryAdvert::default()
+        },
         state: MemberState::Active,
         slow_since_ms: None,
         has_failed_disk: false,

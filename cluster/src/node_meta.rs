@@ -79,6 +79,18 @@ pub struct MemoryAdvert {
     pub limit_bytes: u64,
     /// True if keys may be evicted to free memory.
     pub evicts: bool,
+    /// The strength of its compression; 0: none. Earlier releases neither send nor read this.
+    pub compression: u8,
+    /// The most that one of its replicas would grow without compression.
+    pub saved_percent: u64,
+}
+
+impl MemoryAdvert {
+    /// Returns true if the node may have compressed values.
+    #[must_use]
+    pub const fn has_compression(self) -> bool {
+        self.compression > 0 || self.saved_percent > 0
+    }
 }
 
 /// A hint that a node leads a group.
@@ -168,8 +180,14 @@ impl NodeMeta {
             MetaKey::Epoch => format!("{}.{}", self.epoch.generation.number(), self.epoch.index),
             MetaKey::Leaderships => self.leaderships_text(),
             MetaKey::Memory => {
-                let MemoryAdvert { used_bytes, limit_bytes, evicts } = self.memory;
-                format!("{used_bytes} {limit_bytes} {}", u8::from(evicts))
+                let MemoryAdvert { used_bytes, limit_bytes, evicts, compression, saved_percent } =
+                    self.memory;
+                let text = format!("{used_bytes} {limit_bytes} {}", u8::from(evicts));
+                if self.memory.has_compression() {
+                    format!("{text} {compression} {saved_percent}")
+                } else {
+                    text
+                }
             }
             MetaKey::State => match self.state {
                 MemberState::Active => "active".to_owned(),
@@ -251,7 +269,13 @@ impl NodeMeta {
 fn parse_memory(text: &str) -> Option<MemoryAdvert> {
     let mut parts = text.split(' ');
     let (used_bytes, limit_bytes) = (next(&mut parts)?, next(&mut parts)?);
-    Some(MemoryAdvert { used_bytes, limit_bytes, evicts: next::<u8>(&mut parts)? != 0 })
+    Some(MemoryAdvert {
+        used_bytes,
+        limit_bytes,
+        evicts: next::<u8>(&mut parts)? != 0,
+        compression: next(&mut parts).unwrap_or(0),
+        saved_percent: next(&mut parts).unwrap_or(0),
+    })
 }
 
 /// `node:fault`, with the node in hexadecimal. `None` also for a fault of a later release.
@@ -307,7 +331,12 @@ mod tests {
                 lead(GroupId::Partition(PartitionId::new(12)), 4),
                 lead(GroupId::Partition(PartitionId::new(31)), u64::MAX),
             ],
-            memory: MemoryAdvert { used_bytes: 1 << 40, limit_bytes: 1 << 41, evicts: true },
+            memory: MemoryAdvert {
+                used_bytes: 1 << 40,
+                limit_bytes: 1 << 41,
+                evicts: true,
+                ..MemoryAdvert::default()
+            },
             state: MemberState::Active,
             slow_since_ms: None,
             has_failed_disk: false,

@@ -47,7 +47,7 @@ pub use scatterhoard_ring::{
     ClusterVersion, DatabaseSet, InvalidDatabaseSet, LostMajority, PartitionCount, PersistenceMode,
     Sharding, Weight,
 };
-pub use scatterhoard_store::{EventFilter, Policy, UnknownEventClass, UnknownPolicy};
+pub use scatterhoard_store::{Compression, EventFilter, Policy, UnknownEventClass, UnknownPolicy};
 pub use start_error::StartError;
 
 /// All settings, also as text, for programs that read them from flags or files.

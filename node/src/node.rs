@@ -52,6 +52,7 @@ use crate::invalidation::near_cache::NearCache;
 use crate::invalidation::tracking;
 use crate::invalidation::tracking::Tracking;
 use crate::origin::Origin;
+use crate::partition::compression;
 use crate::partition::context::PartitionContext;
 use crate::partition::copies;
 use crate::partition::defrag::{self, Allocator};
@@ -285,6 +286,7 @@ impl Node {
             core.shared.tasks.spawn(upgrade::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(sweeper::serve(Arc::clone(&core.partitions)));
             core.shared.tasks.spawn(eviction::serve(Arc::clone(&core.partitions)));
+            core.shared.spawn(compression::serve(Arc::clone(&core.partitions)));
             core.shared.spawn(clock_step::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(clock_sync::serve(Arc::clone(&core.control)));
             core.shared.tasks.spawn(tracking::serve(Arc::clone(&core.invalidation)));

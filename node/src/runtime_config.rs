@@ -90,6 +90,8 @@ pub(crate) enum SettingError {
     LogLevel,
     #[error("argument(s) must be one of the following: wait, continue")]
     LostMajority,
+    #[error("argument(s) must be one of the following: {0}")]
+    OneOf(String),
     #[error(transparent)]
     Databases(scatterhoard_ring::InvalidDatabaseSet),
     #[error("the program that embeds this node controls the log")]

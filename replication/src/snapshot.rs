@@ -157,7 +157,7 @@ impl SnapshotTransfer<'_> {
         let (sender, source) = (self.sender, self.source);
         let (header, transport, state) =
             (sender.header(), sender.transport(), source.state_machine());
-        let listed = transport.transfers.begin(header.group, sender.node(), state.bytes());
+        let listed = transport.transfers.begin(header.group, sender.node(), state.expanded_bytes());
         let is_move = is_move(header, &source.meta());
         let (mut position, mut paused_until) = (0, Instant::now());
         loop {
@@ -172,7 +172,8 @@ impl SnapshotTransfer<'_> {
             wait_for_whole_entry(source).await;
             let (start, mut piece) = (Instant::now(), Vec::new());
             let next = state.snapshot_piece(position, &mut piece);
-            let (end, piece_bytes, bytes) = (Instant::now(), piece.len() as u64, state.bytes());
+            let (end, piece_bytes, bytes) =
+                (Instant::now(), piece.len() as u64, state.expanded_bytes());
             let unsent_bytes = next.map_or(0, |next| state.unsent_bytes(next));
             listed.count_piece(piece_bytes, StateSize { bytes, unsent_bytes });
             paused_until =

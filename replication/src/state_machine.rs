@@ -97,7 +97,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// large. Returns the next position, or `None` after the last piece. The first position is 0.
     fn snapshot_piece(&self, position: u64, out: &mut Vec<u8>) -> Option<u64>;
 
-    /// The part of [`Self::bytes`] that the pieces from `position` on have to cover. It may be an estimate.
+    /// The part of [`Self::expanded_bytes`] that the pieces from `position` on have to cover. It may be an estimate.
     fn unsent_bytes(&self, position: u64) -> u64 {
         let _ = position;
         0
@@ -144,6 +144,11 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Size of the state. The log kept for lagging followers grows with it.
     fn bytes(&self) -> u64 {
         0
+    }
+
+    /// Size of the state without compression, for estimates of snapshots and files.
+    fn expanded_bytes(&self) -> u64 {
+        self.bytes()
     }
 }
 

@@ -130,6 +130,12 @@ impl Layer {
         if settings.is_standalone && !self.has("max-value") {
             settings.config.joined_value_bytes_max = VALUE_BYTES_MAX;
         }
+        // For the comparison with Redis, whose values are mostly too short to shrink.
+        if cfg!(debug_assertions)
+            && std::env::var_os("SCATTERHOARD_COMPRESS_EVERY_STRING").is_some()
+        {
+            settings.config.forced_compression = Some(1);
+        }
         Ok(settings)
     }
 }

@@ -129,7 +129,12 @@ fn meta(number: u16) -> NodeMeta {
         },
         epoch: Epoch { generation: Generation::new(1), index: 123_456 },
         leaderships: (0..4).map(leads).collect(),
-        memory: MemoryAdvert { used_bytes: mixed(number, 4) >> 24, limit_bytes: 0, evicts: false },
+        memory: MemoryAdvert {
+            used_bytes: mixed(number, 4) >> 24,
+            limit_bytes: 0,
+            evicts: false,
+            ..MemoryAdvert::default()
+        },
         state: MemberState::Active,
         slow_since_ms: None,
         has_failed_disk: false,

@@ -94,8 +94,9 @@ impl BackupFile {
         let permit = Arc::clone(&core.backup_permits).try_acquire_owned();
         let permit = permit.map_err(|_| "this node sends too many files of other backups")?;
         // After this read, the store has every write that was acknowledged before the request.
-        let bytes =
-            partition.read(Instant::now() + CONFIRM_TIMEOUT, |store, _| store.bytes()).await;
+        let bytes = partition
+            .read(Instant::now() + CONFIRM_TIMEOUT, |store, _| store.expanded_bytes())
+            .await;
         let estimated_bytes = bytes.ok_or_else(not_leader)?;
         info!(partition = %id, estimated_bytes, "backup started");
         let source = SnapshotStream::begin(&partition.group, partition.slots, map);

@@ -17,8 +17,8 @@ use crate::admin::context::AdminContext;
 use crate::admin::partitioning::{database_of, ends, seconds};
 use crate::admin::{balance, inspect};
 use crate::control::health;
+use crate::partition::capacity;
 use crate::partition::long_work::off_loop;
-use crate::partition::memory;
 
 /// The number of partitions of a step that is no reshape.
 const ONE_PARTITION: Change = Change { before: 1, after: 1 };
@@ -34,7 +34,7 @@ pub(super) async fn eviction(
     core: &Arc<AdminContext>,
     changes: Vec<MapChange>,
 ) -> Result<Option<api::Eviction>, String> {
-    if changes.is_empty() || memory::eviction_limits(&core.partitions.views.borrow()).is_empty() {
+    if changes.is_empty() || capacity::eviction_limits(&core.partitions.views.borrow()).is_empty() {
         return Ok(None);
     }
     let computed = tokio::time::timeout(ESTIMATE_TIMEOUT, Box::pin(compute(core, changes))).await;
@@ -93,8 +93,8 @@ pub(super) fn observe(core: &AdminContext, map: &ClusterMap) -> Observed {
         slow: health::members_slow_for(&core.control, health::REASSIGN_AFTER),
         slow_for_long: health::members_slow_for(&core.control, health::RELIEVE_AFTER),
         failed_disks: health::members_with_failed_disks(&core.control),
-        free_bytes: memory::free_bytes_by_node(&view),
-        eviction_limits: memory::eviction_limits(&view),
+        free_bytes: capacity::free_bytes_by_node(&view),
+        eviction_limits: capacity::eviction_limits(&view),
         ..Observed::default()
     }
 }

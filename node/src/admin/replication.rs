@@ -158,7 +158,12 @@ mod tests {
             "kept_by_leaving": [],
         });
         let actual = [api::Partition::deserialize(partition).unwrap()];
-        let memory = |mib| MemoryAdvert { used_bytes: 0, limit_bytes: mib * MIB, evicts };
+        let memory = |mib| MemoryAdvert {
+            used_bytes: 0,
+            limit_bytes: mib * MIB,
+            evicts,
+            ..MemoryAdvert::default()
+        };
         let limited =
             BTreeMap::from_iter([2, 3].map(NodeId::new).into_iter().zip(limits.map(memory)));
         let free = limited.iter().filter(|_| !evicts).map(|(&node, it)| (node, it.limit_bytes));

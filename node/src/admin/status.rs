@@ -34,7 +34,7 @@ use crate::admin::versions;
 use crate::admin::zones;
 use crate::clock::WallClock as _;
 use crate::control::health;
-use crate::partition::memory;
+use crate::partition::capacity;
 use crate::partition::replicas::LocalReplica;
 
 /// The status as this node sees it, for `hoard status` and other programs.
@@ -173,13 +173,14 @@ fn facts(
         members.map(|member| member.name.clone()).collect::<Vec<_>>()
     };
     let is_full =
-        |placement: &Placement| placement.nodes().any(|node| memory::is_full(&view, node));
+        |placement: &Placement| placement.nodes().any(|node| capacity::is_full(&view, node));
     let full = map.partitions.values().filter(|partition| is_full(&partition.placement));
     let active_count = map.active_count();
     let serving = leaders(core, map, availability).into_iter().filter(|&(id, node)| {
         node != core.shared.node || has_quorum(core, id) || availability.starting.contains(&id)
     });
     let failed_disks = health::members_with_failed_disks(&core.control);
+    let limiting = capacity::limiting_members(&view);
     Facts {
         members_count: map.members.len(),
         partitions_count: map.partitions.len(),
@@ -198,7 +199,7 @@ fn facts(
         stalled_count: availability.stalled.len(),
         too_few_members: too_few_members(map),
         full_count: full.count(),
-        full_members: names(&|member| memory::is_full(&view, member.node)),
+        full_members: names(&|member| capacity::is_full(&view, member.node)),
         broken_links: links::describe(core, map, LinkFault::Broken, &BTreeSet::new()),
         blocked_udp: links::describe(core, map, LinkFault::NoUdp, &BTreeSet::new()),
         swapped_ports: mode::swapped_ports(map),
@@ -207,6 +208,7 @@ fn facts(
         time_ahead: risks::time_ahead(core),
         has_only_clock: crate::control::clock_step::has_only_clock(&core.control),
         missing_bytes: memory_missing(core),
+        less_compressing: names(&|member| limiting.contains(&member.node)),
         protected_percent: (100 * core.partitions.memory.protected_bytes())
             .checked_div(core.shared.settings.maxmemory())
             .unwrap_or(0),
@@ -295,7 +297,7 @@ pub(crate) fn memory_missing(core: &AdminContext) -> u64 {
         .load()
         .all_local()
         .filter_map(|partition| {
-            memory::missing_bytes(&view, &map, partition.id, partition.store.lock().bytes())
+            capacity::missing_bytes(&view, &map, partition.id, partition.store.lock().bytes())
         })
         .max();
     missing.unwrap_or(0)
@@ -368,7 +370,7 @@ fn partition(
     let bytes =
         local.map(|local| local.store.lock().bytes()).or(reported.map(|report| report.bytes));
     let nodes: Vec<_> = partition.placement.nodes().collect();
-    let full_on = nodes.iter().filter(|node| memory::is_full(&view, **node)).copied();
+    let full_on = nodes.iter().filter(|node| capacity::is_full(&view, **node)).copied();
     Some(api::Partition {
         id: id.number(),
         slots: partitioning::ends(partition.slots),
@@ -390,7 +392,7 @@ fn partition(
         full_on: full_on.filter_map(|node| Some(map.members.get(&node)?.name.clone())).collect(),
         pending_full: local.is_some_and(|local| local.leads() && local.memory.is_pending_full()),
         kept_by_leaving: leaving_members(map, &partition.placement),
-        missing_bytes: bytes.and_then(|bytes| memory::missing_bytes(&view, map, id, bytes)),
+        missing_bytes: bytes.and_then(|bytes| capacity::missing_bytes(&view, map, id, bytes)),
         unknown: api::UnknownFields::new(),
     })
 }

@@ -54,6 +54,8 @@ pub(super) struct Facts {
     pub(super) missing_bytes: u64,
     /// The part of this node's `maxmemory` that protected databases take.
     pub(super) protected_percent: u64,
+    /// Members that compress less than others, and so limit their partitions.
+    pub(super) less_compressing: Vec<String>,
     pub(super) slow_members: Vec<String>,
     pub(super) leaving_members: Vec<String>,
     pub(super) is_persistent: bool,
@@ -195,6 +197,13 @@ impl Facts {
     }
 
     fn lack_of_memory(&self) -> Option<(String, Option<&'static str>)> {
+        if !self.less_compressing.is_empty() {
+            let members = names(&self.less_compressing);
+            let text = format!(
+                "All requests are served, but less compression on {members} limits the keys or replicas of the other members."
+            );
+            return Some((text, Some("hoard compression")));
+        }
         if self.missing_bytes > 0 {
             let mib = self.missing_bytes.div_ceil(1 << 20);
             let text = format!(

@@ -476,6 +476,22 @@ impl<T: Copy> Format for OneOf<T> {
     }
 }
 
+impl<T: Copy + PartialEq> LiveFormat for OneOf<T> {
+    fn parse_in_redis(&self, text: &[u8]) -> Result<T, SettingError> {
+        let names = || Vec::from_iter(self.0.iter().copied().map(self.1)).join(", ");
+        self.parse(&String::from_utf8_lossy(text).to_lowercase())
+            .map_err(|_| SettingError::OneOf(names()))
+    }
+
+    fn encode(&self, value: T) -> u64 {
+        self.0.iter().position(|&it| it == value).expect("the list has every value") as u64
+    }
+
+    fn decode(&self, index: u64) -> T {
+        self.0[index as usize]
+    }
+}
+
 /// `optional` or `required`. `None`, if it is not given, means `required` where the setting applies.
 pub(super) struct RequiredByDefault;
 

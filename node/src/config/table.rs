@@ -25,7 +25,7 @@ use scatterhoard_ring::{
     ClusterId, ClusterVersion, DatabaseSet, LostMajority, PersistenceMode, Sharding,
     VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX, Weight,
 };
-use scatterhoard_store::{EventFilter, Policy, Trim};
+use scatterhoard_store::{Compression, EventFilter, Policy, Trim};
 
 use super::format::{
     ByteRate, Count, DatabaseNumber, Databases, EventClasses, EvictionPolicy, Factor, FileMode,
@@ -555,6 +555,20 @@ declare_settings! {
             },
             config_set: ["activedefrag"],
         },
+        /// The compression of strings in the memory of this node.
+        compression: Compression = Compression::No => {
+            format: OneOf(Compression::ALL, Compression::name),
+            flag: Flag {
+                name: "compression", value: "MODE", section: Section::Memory,
+                help: "Compression of strings in memory: no, zstd (each value alone) or dictionary (with one that \
+                       the node trains; also shrinks small values). Clients get the plain values. Use the same on \
+                       all nodes",
+            },
+            config_set: ["compression"],
+        },
+        /// For tests: one in this many strings is compressed by its write, even if it grows.
+        #[doc(hidden)]
+        forced_compression: Option<u64> = None,
         /// The databases whose keys are never evicted. The node adds them to those that its cluster protects.
         noeviction_databases: DatabaseSet = DatabaseSet::EMPTY => {
             format: Databases,

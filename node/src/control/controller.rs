@@ -24,7 +24,7 @@ use crate::control::controller_client;
 use crate::control::health;
 use crate::control::links;
 use crate::control::messages::ReportRequest;
-use crate::partition::memory;
+use crate::partition::capacity;
 use crate::peer::request::{Request as _, member_target};
 
 /// Interval between planning rounds.
@@ -223,8 +223,8 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             slow: health::members_slow_for(core, health::REASSIGN_AFTER),
             slow_for_long: health::members_slow_for(core, health::RELIEVE_AFTER),
             failed_disks,
-            free_bytes: memory::free_bytes_by_node(&view),
-            eviction_limits: memory::eviction_limits(&view),
+            free_bytes: capacity::free_bytes_by_node(&view),
+            eviction_limits: capacity::eviction_limits(&view),
             departing: core.leader_reports.departing(&map),
             silent,
             faltering: &unable - &lasting(&mut unseen.unable_since, &unable, replace_after(&map)),

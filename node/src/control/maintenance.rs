@@ -55,13 +55,18 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         if state == Some(MemberState::Leaving) {
             drain(&core, &map);
         }
+        let (routes, view) =
+            (core.partitions.routing.load(), Arc::clone(&core.partitions.views.borrow()));
+        core.partitions
+            .memory
+            .observe_compression(routes.all_local().map(|it| it.store.lock().usage()), &view);
         core.publish_meta();
         if sharded_number != map.databases.sharded_number {
             sharded_number = map.databases.sharded_number;
             core.invalidation.tracking.database_sharded();
         }
         let (now, wall) = core.shared.wall.last_tick(Instant::now());
-        for partition in core.partitions.routing.load().all_local() {
+        for partition in routes.all_local() {
             partition.clock.correct(now, wall);
             if partition.leads() && partition.excess_bytes() > 0 {
                 partition.over_limit.notify_one();

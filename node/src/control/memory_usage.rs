@@ -12,6 +12,10 @@ pub(crate) struct MemoryUsage {
     pub(crate) pending_bytes: u64,
     /// Removed entries that are not yet freed.
     pub(crate) garbage_bytes: u64,
+    /// Strings that are plain for a while. Not part of `data_bytes`.
+    pub(crate) uncounted_bytes: u64,
+    /// Keys and values without compression.
+    pub(crate) expanded_bytes: u64,
     /// Logs of all replicas here.
     pub(crate) log_bytes: u64,
     /// Entries that wait for files and backups.
@@ -41,12 +45,14 @@ impl MemoryUsage {
             ..Self::default()
         };
         for partition in core.partitions.routing.load().all_local() {
-            let (usage, garbage_bytes) = {
+            let (usage, garbage_bytes, uncounted_bytes) = {
                 let store = partition.store.lock();
-                (store.usage(), store.garbage_bytes())
+                (store.usage(), store.garbage_bytes(), store.uncounted_bytes())
             };
             memory.garbage_bytes += garbage_bytes;
-            memory.data_bytes += usage.bytes as u64;
+            memory.data_bytes += usage.bytes as u64 - uncounted_bytes;
+            memory.uncounted_bytes += uncounted_bytes;
+            memory.expanded_bytes += usage.expanded_bytes() as u64;
             memory.pending_bytes += usage.pending_bytes as u64;
             memory.keys_count += usage.keys_count as u64;
             memory.log_bytes += partition.group.log_bytes() as u64;
@@ -58,6 +64,7 @@ impl MemoryUsage {
     pub(crate) fn used_bytes(&self) -> u64 {
         self.data_bytes
             + self.pending_bytes
+            + self.uncounted_bytes
             + self.garbage_bytes
             + self.log_bytes
             + self.queued_bytes

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::View;
 use scatterhoard_replication::MultiRaft;
 use scatterhoard_ring::{Database, DatabaseSet};
-use scatterhoard_store::Policy;
-use tokio::sync::watch;
+use scatterhoard_store::{Compressor, ForcedCompression, Policy};
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::partition::defrag::DefragStatus;
@@ -38,6 +38,9 @@ pub(crate) struct PartitionContext {
     pub(super) evictor: Mutex<Evictor>,
     /// The databases of `--noeviction-databases`, until the cluster protects them.
     pub(crate) pending_protection: Mutex<DatabaseSet>,
+    pub(crate) compressor: Arc<Compressor>,
+    /// Notified by [`Self::apply_settings`].
+    pub(super) settings_changed: Notify,
     pub(crate) hit_ratios: HitRatios,
     /// Cancelled when the Raft groups of this node are closed permanently: no replica is opened or created
     /// any more.
@@ -54,7 +57,13 @@ impl PartitionContext {
         new_listener: NewListener,
         slots_listener: SlotsListener,
     ) -> Self {
+        let forced = shared
+            .config
+            .forced_compression
+            .map(|one_in| ForcedCompression { one_in, seed: shared.node.number() });
         Self {
+            compressor: Arc::new(Compressor::new(forced)),
+            settings_changed: Notify::new(),
             memory: Arc::new(NodeMemory::new(Arc::clone(&shared.settings))),
             pubsub: Arc::new(PubSub::new(Arc::clone(&shared))),
             pending_protection: Mutex::new(shared.config.noeviction_databases),
@@ -84,8 +93,10 @@ impl PartitionContext {
         if is_protected { Policy::NoEviction } else { self.shared.settings.policy() }
     }
 
-    /// Passes the settings that `CONFIG SET` changes to the Raft groups and their files.
+    /// Passes the settings that `CONFIG SET` changes to the compressor, the Raft groups and their files.
     pub(crate) fn apply_settings(&self) {
+        self.compressor.set_mode(self.shared.settings.compression());
+        self.settings_changed.notify_waiters();
         self.groups.set_transfer_rate(self.shared.settings.transfer_rate());
         if let Some(storage) = &self.shared.storage {
             storage.apply_settings(&self.shared.settings);

@@ -99,9 +99,11 @@ async fn try_load(
     accepts_damage: bool,
 ) -> Result<Store, FileError> {
     let storage = core.shared.storage.as_ref().expect("the files are in a folder");
+    let compressor = Arc::clone(&core.compressor);
     let tracked = storage.loading.track(Some(id), loaded_bytes(&parts), |count| {
         storage.folder.run(move |folder| {
-            Loader { folder, read_bytes: &count, accepts_damage }.load(slots, &parts, None)
+            Loader { folder, read_bytes: &count, accepts_damage, compressor }
+                .load(slots, &parts, None)
         })
     });
     tracked.await

@@ -43,6 +43,8 @@ struct LedBytes {
     capped: u64,
     /// The part of both that the policy cannot evict.
     fixed: u64,
+    /// The memory that both would take in addition without compression.
+    saved: u64,
 }
 
 impl HitRatios {
@@ -86,7 +88,9 @@ pub(crate) fn update(core: &PartitionContext, map: &ClusterMap) {
         let used_bytes = core.memory.used_bytes().saturating_sub(protected_bytes);
         let [all, evictable] = [limit_bytes, limit_bytes.saturating_sub(protected_bytes)]
             .map(|it| bytes.capacity(used_bytes, it));
-        (all, bytes.fixed + (all - evictable))
+        // The estimator counts plain sizes.
+        let expansion = 1.0 + bytes.saved as f64 / (bytes.growing + bytes.capped).max(1) as f64;
+        [all, bytes.fixed + (all - evictable)].map(|it| (it as f64 * expansion) as u64)
     });
 
     let mut observed = observed.lock();
@@ -102,7 +106,7 @@ pub(crate) fn update(core: &PartitionContext, map: &ClusterMap) {
         });
         (observed.slots, observed.unsettled_count) = (slots, 0);
     }
-    if let Some((bytes, fixed_bytes)) = memory.filter(|_| observed.unsettled_count == 0) {
+    if let Some([bytes, fixed_bytes]) = memory.filter(|_| observed.unsettled_count == 0) {
         estimator.set_memory(bytes, fixed_bytes);
     }
     estimator.update(reads, core.shared.wall.now().millis());
@@ -128,9 +132,11 @@ fn led_bytes(
         let placed = map.partitions.get(&partition.id);
         let has_full_follower = placed.is_some_and(|it| it.placement.nodes().any(is_full));
         let store = partition.store.lock();
+        let counted_bytes = store.bytes() - store.uncounted_bytes();
+        bytes.saved += store.expanded_bytes().saturating_sub(counted_bytes);
         match has_full_follower && store.evicted_count() > 0 {
-            true => bytes.capped += store.bytes(),
-            false => bytes.growing += store.bytes(),
+            true => bytes.capped += counted_bytes,
+            false => bytes.growing += counted_bytes,
         }
         if policy.is_volatile() {
             bytes.fixed += store.bytes().saturating_sub(store.evictable(policy).1);
@@ -164,7 +170,7 @@ mod tests {
             (0, 100, 400, 100),
             (100, 100, 400, 350),
         ] {
-            let bytes = LedBytes { growing, capped, fixed: 0 };
+            let bytes = LedBytes { growing, capped, ..LedBytes::default() };
             assert_eq!(bytes.capacity(used_bytes, 1000), expected, "{growing} {capped}");
         }
     }

@@ -5,14 +5,12 @@
 //! reports its share to its leader with each append response ([`MemoryPressure`]). [`super::eviction`] decides which
 //! keys are cold enough.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use scatterhoard_cluster::{MemoryAdvert, View};
 use scatterhoard_replication::MemoryPressure;
-use scatterhoard_ring::{ClusterMap, MemberState, NodeId, PartitionId};
-use scatterhoard_store::{PENDING_BUCKET_BYTES_MAX, Policy, Store};
+use scatterhoard_store::{PENDING_BUCKET_BYTES_MAX, Policy, Store, Usage};
 use tokio::sync::Notify;
 
 use crate::config::RuntimeConfig;
@@ -24,6 +22,9 @@ const RECLAIMABLE_BYTES_MIN: u64 = 10 << 20;
 /// A lower limit is always exceeded, even without keys. Redis counts its own memory, so that `maxmemory 1` is the
 /// usual way to reject all writes that need memory.
 const LIMIT_BYTES_MIN: u64 = 64;
+
+/// The savings of a smaller replica count as if it had this size.
+const SMALL_REPLICA_BYTES: usize = 256 << 10;
 
 /// Memory used by the replicas on this node.
 pub(crate) struct NodeMemory {
@@ -37,59 +38,12 @@ pub(crate) struct NodeMemory {
     volatile_count: AtomicU64,
     /// Replicas with expired or invalidated keys that are not freed yet.
     reclaiming_count: AtomicU64,
+    /// See [`MemoryAdvert::saved_percent`].
+    saved_percent: AtomicU64,
+    /// True if any member may have compressed strings.
+    has_compression: AtomicBool,
     /// Wakes the task for eviction.
     pub(super) over_limit: Notify,
-}
-
-/// Free memory of the members that do not evict keys to make room for a replica.
-pub(crate) fn free_bytes_by_node(view: &View) -> BTreeMap<NodeId, u64> {
-    let limited = view.alive.iter().filter(|(_, live)| {
-        let MemoryAdvert { limit_bytes, evicts, .. } = live.meta.memory;
-        limit_bytes > 0 && !evicts
-    });
-    let free = |memory: MemoryAdvert| memory.limit_bytes.saturating_sub(memory.used_bytes);
-    limited.map(|(&node, live)| (node, free(live.meta.memory))).collect()
-}
-
-/// `maxmemory` of the members that evict keys to make room for a replica.
-pub(crate) fn eviction_limits(view: &View) -> BTreeMap<NodeId, u64> {
-    let all = view.alive.iter().map(|(&node, live)| (node, live.meta.memory));
-    all.filter(|(_, it)| it.limit_bytes > 0 && it.evicts)
-        .map(|(node, it)| (node, it.limit_bytes))
-        .collect()
-}
-
-/// Returns true if a node rejects writes that need memory.
-pub(crate) fn is_full(view: &View, node: NodeId) -> bool {
-    let memory = view.alive.get(&node).map(|live| live.meta.memory).unwrap_or_default();
-    memory.limit_bytes > 0 && !memory.evicts && memory.used_bytes >= memory.limit_bytes
-}
-
-/// Bytes that are missing for one more replica of a partition of this size, on the member with the most free
-/// memory. `None` if the partition has all its replicas, or there is room.
-/// Replicas on leaving members do not count, because they have to be replaced.
-pub(crate) fn missing_bytes(
-    view: &View,
-    map: &ClusterMap,
-    id: PartitionId,
-    bytes: u64,
-) -> Option<u64> {
-    let active = map.members.values().filter(|member| member.state == MemberState::Active);
-    let active: Vec<_> = active.map(|member| member.node).collect();
-    let nodes: Vec<_> =
-        map.partitions.get(&id)?.placement.nodes().filter(|node| active.contains(node)).collect();
-    if nodes.len() >= usize::from(map.settings.replicas).min(active.len()) {
-        return None;
-    }
-    let others =
-        active.iter().filter(|node| !nodes.contains(node) && view.alive.contains_key(node));
-    let mut free_bytes = free_bytes_by_node(view);
-    if map.is_protected(id.database()) {
-        free_bytes.extend(eviction_limits(view));
-    }
-    let free_bytes_max =
-        others.map(|node| free_bytes.get(node).copied().unwrap_or(u64::MAX)).max()?;
-    bytes.checked_sub(free_bytes_max).filter(|&missing| missing > 0)
 }
 
 /// Memory use of one replica. It is subtracted from the total on drop.
@@ -112,6 +66,8 @@ impl NodeMemory {
             pending_bytes: AtomicU64::new(0),
             volatile_count: AtomicU64::new(0),
             reclaiming_count: AtomicU64::new(0),
+            saved_percent: AtomicU64::new(0),
+            has_compression: AtomicBool::new(false),
             over_limit: Notify::new(),
         }
     }
@@ -169,7 +125,27 @@ impl NodeMemory {
             used_bytes: self.used_bytes().next_multiple_of(step),
             limit_bytes,
             evicts: has_room || self.can_evict(),
+            compression: self.settings.compression() as u8,
+            saved_percent: self.saved_percent.load(Ordering::Relaxed),
         }
+    }
+
+    /// Records the gain of compression in the local replicas, and if any member has one.
+    pub(crate) fn observe_compression(&self, replicas: impl Iterator<Item = Usage>, view: &View) {
+        // Small replicas may have any ratio.
+        let percents = replicas.map(|it| {
+            100 * it.saved_bytes.max(0).unsigned_abs() / it.bytes.max(SMALL_REPLICA_BYTES)
+        });
+        self.saved_percent
+            .store(percents.max().unwrap_or(0).next_multiple_of(10) as u64, Ordering::Relaxed);
+        let mut members = view.alive.values().map(|it| it.meta.memory).chain([self.metadata()]);
+        self.has_compression.store(members.any(MemoryAdvert::has_compression), Ordering::Relaxed);
+    }
+
+    /// Returns true if a write may have to expand values on some replica.
+    #[inline]
+    pub(crate) fn has_compression(&self) -> bool {
+        self.has_compression.load(Ordering::Relaxed)
     }
 
     /// Bytes that expired and invalidated keys may use until they are freed. No write is rejected because of
@@ -213,7 +189,7 @@ impl ReplicaMemory {
     pub(crate) fn update(&self, store: &Store) {
         let usage = store.usage();
         let volatile_count = usage.expires_count + usage.negatives_count;
-        let used_bytes = store.bytes() + store.history_bytes();
+        let used_bytes = store.bytes() + store.history_bytes() - store.uncounted_bytes();
         update_with_total(&self.used_bytes, &self.memory.used_bytes, used_bytes);
         update_with_total(
             &self.pending_bytes,

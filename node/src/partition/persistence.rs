@@ -51,7 +51,7 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
             }
             copies::delete_superseded(&core, &map);
             let routing = core.routing.load();
-            let largest = routing.all_local().map(|it| it.store.lock().bytes()).max();
+            let largest = routing.all_local().map(|it| it.store.lock().expanded_bytes()).max();
             drop(routing);
             let _retried = folder.maintain(largest.filter(|_| is_on).unwrap_or(0)).await;
         }

@@ -83,7 +83,7 @@ fn add_usages(partition: &Partition, slots: impl Iterator<Item = Slot>, out: &mu
         SlotUsage {
             slot,
             keys_count: usage.keys_count as u64,
-            bytes: (usage.bytes + usage.pending_bytes) as u64,
+            bytes: (usage.expanded_bytes() + usage.pending_bytes) as u64,
             commands_count: counters.commands_count(slot),
             commands_per_second: 0,
         }

@@ -90,6 +90,7 @@ impl PartitionStateMachine {
         if store.may_reclaim() {
             self.sweeper.wake();
         }
+        store.catch_up_compression();
         self.memory.follow_policy(store);
         self.pubsub.notify(self.partition, &store.take_events());
         let changed_keys = store.take_changed_keys();
@@ -154,6 +155,9 @@ impl StateMachine for PartitionStateMachine {
         let filter =
             || if needs_result { self.pubsub.event_filter() } else { EventFilter::default() };
         let mut store = self.store.lock();
+        if store.catch_up_compression() {
+            return Some(self.pause_between_slices());
+        }
         if let Some(rehearsal) = store.plan_rehearsal((index, payload), None, filter) {
             return Some(self.rehearse(rehearsal, payload.clone()));
         }
@@ -252,5 +256,9 @@ impl StateMachine for PartitionStateMachine {
 
     fn bytes(&self) -> u64 {
         self.store.lock().bytes()
+    }
+
+    fn expanded_bytes(&self) -> u64 {
+        self.store.lock().expanded_bytes()
     }
 }

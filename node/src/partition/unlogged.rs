@@ -105,6 +105,7 @@ impl Partition {
         self.is_sole_replica(store)
             && !self.listener.is_active()
             && !store.is_between_slices()
+            && !store.is_compression_behind()
             && !store.has_move_locks()
             && !store.has_undecided()
             && !self.group.needs_log()

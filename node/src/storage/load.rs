@@ -9,7 +9,7 @@ use scatterhoard_replication::copy::{
     BasePart, Content, DataFile, FileError, FileHeader, FileReader, Folder, FormatError,
 };
 use scatterhoard_ring::SlotRange;
-use scatterhoard_store::{SnapshotInstall, Store};
+use scatterhoard_store::{Compressor, SnapshotInstall, Store};
 
 /// Work of active expiry after each entry. It frees the values that a long log has deleted.
 const EXPIRY_BUDGET: usize = 1024;
@@ -67,6 +67,7 @@ pub(crate) struct Loader<'a> {
     pub(crate) read_bytes: &'a AtomicU64,
     /// True if damage that was not known before only ends its file.
     pub(crate) accepts_damage: bool,
+    pub(crate) compressor: Arc<Compressor>,
 }
 
 impl Loader<'_> {
@@ -88,6 +89,14 @@ impl Loader<'_> {
         Ok(store)
     }
 
+    /// Keeps a store compressed while it grows: its plain values may not fit into memory.
+    fn compress(&self, store: &mut Store) {
+        if let Some(review) = self.compressor.due_review() {
+            self.compressor.review(review);
+        }
+        while store.compress_slice(0) {}
+    }
+
     fn load_file(&self, file: &DataFile, bytes: u64) -> Result<Store, FileError> {
         let mut builder = match file.header.base.as_ref().filter(|_| !file.bases.is_empty()) {
             Some(base) => Builder {
@@ -96,10 +105,13 @@ impl Loader<'_> {
             },
             None => Builder::empty(&file.header),
         };
+        builder.store.follow_compressor(&self.compressor);
         let input = self.folder.read(file, self.read_bytes).map_err(FormatError::from);
         let error = match input.and_then(|input| FileReader::open(input.take(bytes))) {
             Ok(reader) if *reader.header() == file.header => {
-                let (summary, error) = reader.read(bytes, &mut |content| builder.add(content));
+                let (summary, error) = reader.read(bytes, &mut |content| {
+                    builder.add(content).map(|()| self.compress(&mut builder.store))
+                });
                 // The valid part of a damaged file may lack the end of its snapshot.
                 error.filter(|it| {
                     !(matches!(it, FormatError::Truncated(_)) && summary.bytes == bytes)

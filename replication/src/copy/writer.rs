@@ -303,7 +303,8 @@ impl Writer<'_> {
         }
         self.update_report(|it| (it.is_appending, it.has_failed) = (output.is_appending(), false));
         self.publish(&file);
-        let (first_bytes, state_bytes) = (file.bytes(), self.group.state_machine().bytes());
+        let (first_bytes, state_bytes) =
+            (file.bytes(), self.group.state_machine().expanded_bytes());
         *self.current.lock() = Some(Current { file, first_bytes, state_bytes });
         self.group.durability.appended.notify_one();
         Ok(())
@@ -513,7 +514,7 @@ impl Writer<'_> {
             let statistics = self.folder.statistics.lock();
             (statistics.space, statistics.is_low_on_space)
         };
-        let (bytes, present_bytes) = (file.bytes(), self.group.state_machine().bytes());
+        let (bytes, present_bytes) = (file.bytes(), self.group.state_machine().expanded_bytes());
         // The state has another size in a file than in memory, so only its change counts.
         let new_bytes = match present_bytes < *state_bytes {
             _ if !file.bases.is_empty() => present_bytes,

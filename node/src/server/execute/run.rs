@@ -16,7 +16,7 @@ use std::sync::Arc;
 use scatterhoard_command::{Command, LeaseCommand};
 use scatterhoard_replication::LeaderLease;
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{LeaseToken, Overlay, Read, Write};
+use scatterhoard_store::{EXPANSION_COST, LeaseToken, Overlay, Read, Write};
 
 pub(crate) use self::completion::complete_runs;
 use self::completion::{Results, Submitted};
@@ -169,6 +169,12 @@ impl Run {
             Err(rejection) => return Joined::Answered(round.put_error(&rejection.into())),
         };
         self.count(round, slot);
+        // Its expansions end the round, so the next writes are admitted with the memory that they leave.
+        let mut expansion_bytes = 0;
+        if round.core.partitions.memory.has_compression() {
+            expansion_bytes = self.partition.store.lock().expansion_bytes(write);
+            round.read_work_bytes += EXPANSION_COST * expansion_bytes;
+        }
         // It must not overtake a queued write, or a read that may have to be repeated.
         if self.work.is_none() && self.lease.is_none() && weight(write) == 0 {
             let fence = round.context.peer.as_ref().map(|peer| &peer.fence);
@@ -180,6 +186,7 @@ impl Run {
             }
         }
         self.queue_step(round, slot, admitted, bytes);
+        self.work.iter_mut().for_each(|it| it.sequence.steps.add_weight(expansion_bytes));
         Joined::Queued { is_counted: true }
     }
 
@@ -231,7 +238,7 @@ impl Run {
             Some(_) => {}
             None => {
                 let store = self.partition.store.lock();
-                let lookup = || store.lookup(slot, load.key(), time).reply(load.mode()).is_some();
+                let lookup = || store.lookup(slot, load.key(), time).has_reply(load.mode());
                 let no_touch = round.core.shared.settings.is_untouched(requester.no_touch);
                 let has_reply = store.untouched_if(no_touch, lookup);
                 drop(store);

@@ -24,6 +24,7 @@ use tracing::{info, warn};
 use super::is_append_only;
 use crate::admin::startup;
 use crate::clock::WallClock as _;
+use crate::control::memory_usage::MemoryUsage;
 use crate::origin::Origin;
 use crate::partition::long_work::off_loop;
 use crate::partition::persistence;
@@ -428,6 +429,6 @@ fn has_room(core: &ServerContext) -> bool {
     let space = core.shared.storage.as_ref().and_then(|it| it.folder.statistics().space);
     space.is_none_or(|it| {
         let reserve_bytes = RESERVE_BYTES_MAX.min(it.total_bytes / RESERVE_DIVISOR);
-        it.free_bytes >= core.partitions.memory.used_bytes() + reserve_bytes
+        it.free_bytes >= MemoryUsage::measure_counted(&core.control).expanded_bytes + reserve_bytes
     })
 }

@@ -3,7 +3,7 @@
 
 use scatterhoard_command::{encode_reply, keys_of_read, keys_of_write};
 use scatterhoard_resp::Encoder;
-use scatterhoard_store::{Division, Read, Reply, SLICE_KEYS_COUNT, Sort, reply_bytes};
+use scatterhoard_store::{Division, MeasuredReply, Read, Reply, SLICE_KEYS_COUNT, Sort};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator};
@@ -45,17 +45,28 @@ impl Evaluator<'_> {
             out.array(keys.len());
         }
         for slice in division.slices(SLICE_KEYS_COUNT) {
-            self.draft.view_slice(|overlay, store| {
-                let reply = overlay.read(store, &slice);
-                bytes += reply_bytes(&reply);
+            let mut put = |(reply, reply_bytes): MeasuredReply<'_>| {
+                bytes += reply_bytes;
                 let reply = admit(self.core, &slice, (reply, bytes), |bytes| self.room_for(bytes));
                 match reply.or(Err(Abort::ReplyTooBig))? {
                     Reply::Array(values) => values.iter().for_each(|it| encode_reply(out, it)),
                     Reply::Int(count) => *found_count.get_or_insert(0) += count,
-                    _ => unreachable!("these reads cannot fail"),
+                    Reply::Error(_) => return Err(Abort::ReplyTooBig),
+                    _ => unreachable!("these reads have no other replies"),
                 }
                 Ok(())
-            })?;
+            };
+            match self
+                .draft
+                .view_slice(|overlay, store| overlay.try_read(store, &slice).map(&mut put))
+            {
+                Some(result) => result?,
+                // It has too many compressed values to expand them while the store is locked.
+                None => put(self
+                    .draft
+                    .view_slice(|overlay, store| overlay.detach(store, keys_of_read(&slice)))
+                    .read(&slice))?,
+            }
         }
         found_count.into_iter().for_each(|count| out.integer(count));
         Ok(())
@@ -90,7 +101,7 @@ impl Evaluator<'_> {
 
     /// Checks that the request may start another long write. Replicas keep the results of all until its entry is applied.
     fn check_long_bytes(&self) -> Result<(), Abort> {
-        let store_bytes = self.draft.view(|_, store| store.bytes()) as usize;
+        let store_bytes = self.draft.view(|_, store| store.expanded_bytes()) as usize;
         let bytes_max = (2 * store_bytes).max(self.copied_bytes_max());
         let is_allowed = self.draft.size().long_bytes - self.start.long_bytes <= bytes_max;
         is_allowed.then_some(()).ok_or(Abort::TooManyWrites)

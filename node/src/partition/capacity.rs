@@ -1,0 +1,90 @@
+//! The room of the members for more replicas, from gossip.
+//!
+//! Leaders report the size of a partition in their own memory. A member that compresses less than another needs more for it, so
+//! its room counts as if all values were plain. It gets only replicas that fit, even with a policy that evicts: otherwise one
+//! join would evict most keys on all nodes.
+
+use std::collections::BTreeMap;
+
+use scatterhoard_cluster::{MemoryAdvert, View};
+use scatterhoard_ring::{ClusterMap, MemberState, NodeId, PartitionId};
+
+/// Smaller savings are ignored, in percent of the compressed size.
+const SAVED_PERCENT_MIN: u64 = 20;
+
+/// The members with a limit, each with the percentage by which the replicas of others may grow on it.
+fn limited_members(view: &View) -> impl Iterator<Item = (NodeId, MemoryAdvert, u64)> {
+    let all = || view.alive.iter().map(|(&node, live)| (node, live.meta.memory));
+    let saving = Vec::from_iter(all().filter(|(_, it)| it.saved_percent >= SAVED_PERCENT_MIN));
+    all().filter(|(_, it)| it.limit_bytes > 0).map(move |(node, own)| {
+        // A member that has stopped compressing still has its compressed values.
+        let stronger = saving
+            .iter()
+            .filter(|(other, it)| *other != node && it.compression.max(1) > own.compression);
+        (node, own, stronger.map(|(_, it)| it.saved_percent).max().unwrap_or(0))
+    })
+}
+
+/// Free memory of the members that do not evict keys to make room for a replica.
+pub(crate) fn free_bytes_by_node(view: &View) -> BTreeMap<NodeId, u64> {
+    let strict = limited_members(view).filter(|&(_, memory, growth)| !memory.evicts || growth > 0);
+    let free = strict.map(|(node, memory, growth_percent)| {
+        let bytes = memory.limit_bytes.saturating_sub(memory.used_bytes);
+        (node, bytes.saturating_mul(100) / growth_percent.saturating_add(100))
+    });
+    free.collect()
+}
+
+/// `maxmemory` of the members that evict keys to make room for a replica.
+pub(crate) fn eviction_limits(view: &View) -> BTreeMap<NodeId, u64> {
+    let evicting =
+        limited_members(view).filter(|&(_, memory, growth)| memory.evicts && growth == 0);
+    evicting.map(|(node, memory, _)| (node, memory.limit_bytes)).collect()
+}
+
+/// The members that compress less than another one, and so hold fewer keys than that could.
+pub(crate) fn limiting_members(view: &View) -> Vec<NodeId> {
+    let is_limited_by = |own: MemoryAdvert, other: MemoryAdvert| {
+        let plain_limit =
+            other.limit_bytes.saturating_mul(other.saved_percent.saturating_add(100)) / 100;
+        other.compression > own.compression
+            && (other.limit_bytes == 0 || plain_limit > own.limit_bytes)
+    };
+    let weaker = limited_members(view).filter(|&(_, own, growth)| {
+        growth > 0 && view.alive.values().any(|it| is_limited_by(own, it.meta.memory))
+    });
+    weaker.map(|(node, ..)| node).collect()
+}
+
+/// Returns true if a node rejects writes that need memory.
+pub(crate) fn is_full(view: &View, node: NodeId) -> bool {
+    let memory = view.alive.get(&node).map(|live| live.meta.memory).unwrap_or_default();
+    memory.limit_bytes > 0 && !memory.evicts && memory.used_bytes >= memory.limit_bytes
+}
+
+/// Bytes that are missing for one more replica of a partition of this size, on the member with the most free
+/// memory. `None` if the partition has all its replicas, or there is room.
+/// Replicas on leaving members do not count, because they have to be replaced.
+pub(crate) fn missing_bytes(
+    view: &View,
+    map: &ClusterMap,
+    id: PartitionId,
+    bytes: u64,
+) -> Option<u64> {
+    let active = map.members.values().filter(|member| member.state == MemberState::Active);
+    let active: Vec<_> = active.map(|member| member.node).collect();
+    let nodes: Vec<_> =
+        map.partitions.get(&id)?.placement.nodes().filter(|node| active.contains(node)).collect();
+    if nodes.len() >= usize::from(map.settings.replicas).min(active.len()) {
+        return None;
+    }
+    let others =
+        active.iter().filter(|node| !nodes.contains(node) && view.alive.contains_key(node));
+    let mut free_bytes = free_bytes_by_node(view);
+    if map.is_protected(id.database()) {
+        free_bytes.extend(eviction_limits(view));
+    }
+    let free_bytes_max =
+        others.map(|node| free_bytes.get(node).copied().unwrap_or(u64::MAX)).max()?;
+    bytes.checked_sub(free_bytes_max).filter(|&missing| missing > 0)
+}
