@@ -2,6 +2,7 @@
 //! tests and fuzzers only.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use scatterhoard_pending::{Bucket, BucketName};
 use scatterhoard_resp::{
@@ -9,10 +10,11 @@ use scatterhoard_resp::{
 };
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
-    Bounds, CollectionRead, Cursor, End, EvictionSlice, HashRead, LeaseToken, ListRead, LogEntry,
-    LoggedStep, LookupMode, Policy, Read, Reply, Selection, SetRead, SnapshotInstall,
-    SortedSetRead, Step, Store, StreamRead, TtlForm, UnixMillis, Usage, Write, encode_flush,
-    encode_header, encode_invalidate_prefix, encode_invalidate_tag, encode_step,
+    Bounds, CollectionRead, Compression, Compressor, Cursor, End, EvictionSlice, ForcedCompression,
+    HashRead, LeaseToken, ListRead, LogEntry, LoggedStep, LookupMode, Policy, Read, Reply,
+    Selection, SetRead, SnapshotInstall, SortedSetRead, Step, Store, StreamRead, TtlForm,
+    UnixMillis, Usage, Write, encode_flush, encode_header, encode_invalidate_prefix,
+    encode_invalidate_tag, encode_step,
 };
 
 use crate::{
@@ -43,6 +45,7 @@ const LIMITS: Limits = Limits {
 /// * every reply is a single valid one, in both protocols;
 /// * a rejected command changes nothing;
 /// * after each write, the memory statistics match a recount;
+/// * a store with every string compressed gives the same replies;
 /// * all values are equal on the leader, on a follower with the same log, and on a follower that starts from
 ///   a snapshot taken during writes.
 pub fn commands(input: &[u8]) {
@@ -65,6 +68,7 @@ struct Partition {
     leader: Store,
     /// Runs active expiry at other times than the leader.
     follower: Store,
+    compressed: Store,
     /// Receives a snapshot, one piece before each write, starting with the fifth write.
     receiver: Option<Receiver>,
     log: Vec<Vec<u8>>,
@@ -82,13 +86,18 @@ struct Receiver {
 impl Partition {
     fn new() -> Self {
         let (leader, follower) = (store(), store());
-        Self { leader, follower, receiver: None, log: Vec::new(), now: START }
+        let compressor = Arc::new(Compressor::new(Some(ForcedCompression { one_in: 1, seed: 0 })));
+        compressor.set_mode(Compression::Zstd);
+        let mut compressed = store();
+        compressed.follow_compressor(&compressor);
+        Self { leader, follower, compressed, receiver: None, log: Vec::new(), now: START }
     }
 
     fn wait(&mut self, millis: &[u8]) {
         let millis = str::from_utf8(millis).ok().and_then(|text| text.parse::<u32>().ok());
         self.now = self.now.plus(millis.unwrap_or(1).into());
         self.leader.run_active_expiry(usize::MAX);
+        self.compressed.run_active_expiry(usize::MAX);
     }
 
     fn run(&mut self, args: Args<'_>) {
@@ -127,7 +136,13 @@ impl Partition {
         let keys: BTreeSet<_> = keys_of_read(&read).map(<[u8]>::to_vec).collect();
         let answer = |slot, read: &Read<'_>| {
             assert!(keys_of_read(read).all(|key| Slot::for_key(key) == slot && keys.contains(key)));
-            self.leader.read(folded(slot), read, self.now).into_owned()
+            let [reply, other] =
+                [&self.leader, &self.compressed].map(|it| it.read(folded(slot), read, self.now));
+            // The checks use only the keys of the leader.
+            if !matches!(read, Read::IdleTime { .. } | Read::Frequency { .. }) {
+                assert_eq!(reply, other, "read of compressed strings");
+            }
+            reply.into_owned()
         };
         let Ok(split) = split_read(read) else { return };
         let reply = match split {
@@ -184,6 +199,10 @@ impl Partition {
         let mut replies = Vec::new();
         self.leader.apply(index, &entry, Some(&mut replies)).expect("we wrote it");
         assert_eq!(self.leader.usage(), self.leader.recount(), "counters of the leader");
+        let mut others = Vec::new();
+        self.compressed.apply(index, &entry, Some(&mut others)).expect("we wrote it");
+        assert_eq!(replies, others, "write to compressed strings");
+        assert_eq!(self.compressed.usage(), self.compressed.recount(), "counters with compression");
         self.follower.apply(index, &entry, None).expect("we wrote it");
         self.follower.run_active_expiry(1);
         assert_eq!(self.follower.usage(), self.follower.recount(), "counters of the follower");
@@ -304,6 +323,7 @@ impl Partition {
     fn finish(mut self) {
         self.evict();
         let expected = contents(&self.leader, self.now);
+        assert_eq!(contents(&self.compressed, self.now), expected, "compressed values");
         let pending = pending(&self.leader, self.now);
         assert_eq!(contents(&self.follower, self.now), expected, "values of the follower");
         assert_eq!(self::pending(&self.follower, self.now), pending, "queues of the follower");

@@ -92,7 +92,7 @@ fn reencode(bytes: &[u8]) -> Option<Vec<u8>> {
 fn check_invariants(store: &mut Store, value_bytes_max: usize) {
     assert_eq!(store.usage(), store.recount(), "tally differs from a recount");
     let strings = contents(store).into_iter().filter(|(_, parts)| !parts.kind.is_collection());
-    let lengths = strings.map(|(_, parts)| parts.value.len());
+    let lengths = strings.map(|(_, parts)| parts.value.expand().len());
     assert!(lengths.max().unwrap_or(0) <= value_bytes_max, "value exceeds the limit");
     store.run_active_expiry(1);
     assert_eq!(store.usage(), store.recount(), "tally differs from a recount after active expiry");

@@ -91,9 +91,25 @@ impl Pair {
     /// If a server does not start.
     #[must_use]
     pub fn with_nodes(nodes_count: usize) -> Self {
+        Self::with_flags(nodes_count, &[])
+    }
+
+    /// As [`Self::start`], with a node that compresses every string if it is a debug build.
+    ///
+    /// # Panics
+    /// If a server does not start.
+    #[must_use]
+    pub fn compressing() -> Self {
+        Self::with_flags(
+            1,
+            &["SCATTERHOARD_COMPRESS_EVERY_STRING=1", "--compression", "dictionary"],
+        )
+    }
+
+    fn with_flags(nodes_count: usize, flags: &[&str]) -> Self {
         Self {
             redis: RedisServer::start(),
-            cluster: Cluster::with_flags(nodes_count, &["--max-value", "1mb"]),
+            cluster: Cluster::with_flags(nodes_count, &[flags, &["--max-value", "1mb"]].concat()),
             differences: Differences::read(),
         }
     }

@@ -27,7 +27,10 @@ impl Node {
 
     pub(super) fn start(&mut self, binary: &Path) {
         let mut command = hoard::command(binary, self.server.ports);
-        command.args(&self.flags);
+        // As in a shell, variables can precede the flags.
+        let variables =
+            self.flags.iter().map_while(|it| it.split_once('=').filter(|_| !it.starts_with('-')));
+        command.args(&self.flags[variables.clone().count()..]).envs(variables);
         if let Some(count) = self.files_max {
             // `ulimit` is a shell builtin; the standard library cannot set limits.
             let mut shell = Command::new("sh");

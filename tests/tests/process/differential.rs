@@ -17,20 +17,28 @@ use scatterhoard_tests::process::differential::{Mismatch, Pair, Request, Script}
 
 #[test]
 fn random_commands_get_the_same_replies_as_from_redis() {
-    compare_random_scripts(&strings::script(), 300);
+    compare_random_scripts(&strings::script(), 420);
 }
 
 #[test]
 fn random_commands_on_collections_get_the_same_replies_as_from_redis() {
-    compare_random_scripts(&collections::script(), 150);
+    compare_random_scripts(&collections::script(), 210);
 }
 
 /// Sends each script as a pipeline, and then its writes one by one while their keys are watched. The numbers of scripts
-/// are chosen for about 15 seconds in a debug build.
+/// are chosen for about 20 seconds in a debug build.
 fn compare_random_scripts(scripts: &impl Strategy<Value = Script>, scripts_count: u32) {
-    let (single, three) = (Pair::start(), Pair::with_nodes(3));
+    let (single, compressing, three) = (Pair::start(), Pair::compressing(), Pair::with_nodes(3));
     // A single node writes without its log. Of the three, one leads database 1, and each a part of database 0.
-    let targets = [(&single, 0), (&single, 0), (&three, 0), (&three, 1), (&three, 2)];
+    let targets = [
+        (&single, 0),
+        (&single, 0),
+        (&compressing, 0),
+        (&compressing, 0),
+        (&three, 0),
+        (&three, 1),
+        (&three, 2),
+    ];
     let mut runner = TestRunner::new(config(scripts_count));
     let used = RefCell::new(BTreeMap::<&str, u32>::new());
     let watches_count = Cell::new(0);
@@ -60,12 +68,14 @@ fn compare_random_scripts(scripts: &impl Strategy<Value = Script>, scripts_count
 fn transactions_scripts_and_databases_get_the_same_replies_as_from_redis() {
     const LIBRARY: &str = "`#!lua name=l\n\
         redis.register_function('f', function(k, a) return redis.call('incrby', k[1], a[1]) end)`";
-    let pair = Pair::start();
+    let pairs = [Pair::start(), Pair::compressing()];
     for case in include_str!("differential/cases.txt").lines().filter(|it| !it.starts_with('#')) {
         let expanded = case.replace("$LIBRARY", LIBRARY);
         let parts = expanded.split('`').zip([" ", "\\x20"].into_iter().cycle());
         let escaped: String = parts.map(|(part, space)| part.replace(' ', space)).collect();
-        for hello in ["HELLO 2", "HELLO 3"] {
+        for (hello, pair) in
+            [("HELLO 2", &pairs[0]), ("HELLO 3", &pairs[0]), ("HELLO 2", &pairs[1])]
+        {
             let setup = [hello, "SELECT 1", "SCRIPT FLUSH", "FUNCTION FLUSH"];
             let requests = setup.into_iter().chain(escaped.split(" ; ")).map(Request::parse);
             let script = Script { requests: requests.collect(), write_sizes: Vec::new() };

@@ -6,6 +6,7 @@ mod clock;
 mod cluster;
 mod collections;
 mod combined;
+mod compression;
 mod connections;
 mod cores;
 mod databases;

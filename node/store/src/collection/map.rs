@@ -507,7 +507,7 @@ mod tests {
     fn edit_large_hash(edit: impl FnOnce(&mut Editor<'_>)) {
         let mut item = Item::new(ItemParts {
             key: b"key",
-            value: &[],
+            value: crate::table::item::ItemValue::Plain(&[]),
             tree: Some(&Tree::default()),
             deadline: None,
             kind: ValueKind::Hash,

@@ -172,6 +172,15 @@ impl Compressor {
         count < FAILURES_MAX || count.is_multiple_of(PROBE_INTERVAL)
     }
 
+    /// Returns false for a probe that fails. It must not wait in a queue: the values of its size are skipped meanwhile.
+    pub(super) fn may_shrink(&self, item: &Item) -> bool {
+        !self.is_probe(item) || self.shrink(item).is_some()
+    }
+
+    fn is_probe(&self, item: &Item) -> bool {
+        self.failures_of(item).load(Ordering::Relaxed) > FAILURES_MAX
+    }
+
     /// Returns true if an item is compressed, but not with the current codec.
     pub(super) fn is_outdated(&self, item: &Item) -> bool {
         item.frame().is_some_and(|it| !std::ptr::eq(it.codec(), &*self.lock().codec))
@@ -205,8 +214,8 @@ impl Compressor {
     pub(super) fn compress(&self, item: &Item) -> Item {
         let (value, mut state) = (item.value(), self.lock());
         if let Some(trainer) = state.trainer.as_mut().filter(|_| item.frame().is_none()) {
-            let is_probe = self.failures_of(item).load(Ordering::Relaxed) > FAILURES_MAX;
-            trainer.add_sample(&value, if is_probe { PROBE_INTERVAL as usize } else { 1 });
+            trainer
+                .add_sample(&value, if self.is_probe(item) { PROBE_INTERVAL as usize } else { 1 });
         }
         let codec = Arc::clone(&state.codec);
         drop(state);

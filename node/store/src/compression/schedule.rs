@@ -140,6 +140,7 @@ impl Store {
                 let hash = table.hash_of(key);
                 if let Some(item) = table.find(hash, key).filter(|it| is_candidate(it))
                     && is_admitted.unwrap_or_else(|| schedule.compressor.admits(item.value_len()))
+                    && schedule.compressor.may_shrink(item)
                 {
                     schedule.hot.remove(hash);
                     schedule.written.push(KeyRef { at, hash }, item.bytes(), schedule.now_ms);

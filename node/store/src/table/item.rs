@@ -566,7 +566,7 @@ mod tests {
     fn parts<'a>(key: &'a [u8], value: &'a [u8], deadline: Option<u64>) -> ItemParts<'a> {
         ItemParts {
             key,
-            value,
+            value: ItemValue::Plain(value),
             tree: None,
             deadline: deadline.map(UnixMillis::new),
             kind: ValueKind::Plain,
@@ -578,7 +578,7 @@ mod tests {
     #[track_caller]
     fn check(item: &Item, expected: ItemParts<'_>) {
         assert_eq!(item.key(), expected.key);
-        assert_eq!(item.value(), expected.value);
+        assert_eq!(item.value(), expected.value.expand());
         assert_eq!(item.deadline(), expected.deadline);
         assert_eq!(item.kind(), expected.kind);
         assert_eq!(item.access(), expected.access);
@@ -703,7 +703,7 @@ mod tests {
                 scope.spawn(move || {
                     for _ in 0..100 {
                         item.set_access(Access(number));
-                        assert_eq!(item.value(), b"value");
+                        assert_eq!(item.uncompressed_value(), b"value");
                     }
                 });
             }

@@ -672,7 +672,7 @@ mod tests {
         let (kind, access, entry_meta) = (ValueKind::Plain, Access(0), EntryMeta::NONE);
         Item::new(ItemParts {
             key,
-            value: b"v",
+            value: crate::table::item::ItemValue::Plain(b"v"),
             tree: None,
             deadline,
             kind,

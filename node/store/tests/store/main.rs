@@ -5,6 +5,7 @@ mod changed_keys;
 mod collections;
 mod commands;
 mod compact;
+mod compression;
 mod defrag;
 mod dumps;
 mod entries;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use scatterhoard_node::settings::Config;
-use scatterhoard_node::{AnyKeyOrder, DatabaseSet, Roles, Sharding};
+use scatterhoard_node::{AnyKeyOrder, Compression, DatabaseSet, Roles, Sharding};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Snapshot};
 use scatterhoard_ring::{ClusterVersion, Feature};
@@ -212,6 +212,12 @@ fn draw_config(settings: &mut Settings, nodes_count: usize, load: Load) -> Confi
         roles: settings.draw("roles", &[(Roles::AllMasters, 2), (Roles::OneMaster, 1)]),
         exclusive_name: settings.one_in("exclusive-names", 4),
         keyspace_events: events.parse().expect("these are classes of events"),
+        compression: settings.draw(
+            "compression",
+            &[(Compression::No, 3), (Compression::Zstd, 1), (Compression::Dictionary, 2)],
+        ),
+        // Each node selects other values, and gets other dictionaries.
+        forced_compression: settings.draw("forced-compression", &[(None, 1), (Some(2), 3)]),
         active_defrag: settings.draw("defrag", &[(true, 3), (false, 1)]),
         log_bytes_max: settings.draw("log-bytes", &[(1 << 10, 1), (2 << 20, 1)]),
         maxmemory: match load.policy {
