@@ -96,7 +96,7 @@ fn a_member_without_compression_gets_only_replicas_that_fit() {
 
 #[test]
 fn a_pipeline_that_expands_values_meets_the_memory_limit() {
-    for nodes_count in [1, 3] {
+    for nodes_count in [3, 1] {
         let mut cluster = builder(nodes_count, Policy::NoEviction).build(7002);
         let (connection, value) = (connect(&mut cluster, 1, 1), "0".repeat(60_000));
         assert_eq!(cluster.send_command(&connection, &format!("SET first {value}")), "OK");
