@@ -346,9 +346,10 @@ async fn leave(core: &Arc<AdminContext>) -> Response<Body> {
     if let Some(text) = persistence::restart_text(core) {
         return text_response(StatusCode::SERVICE_UNAVAILABLE, text);
     }
+    // Also if the client does not wait for the estimate.
+    let _leaves = core.control.leave_requested.clone().drop_guard();
     let warning =
         preview::eviction_warning(core, MapChange::MarkLeaving { node: core.shared.node }).await;
-    core.control.leave_requested.cancel();
     text_response(StatusCode::ACCEPTED, format!("leaving{warning}\n"))
 }
 
@@ -359,13 +360,15 @@ async fn drain_node(core: &Arc<AdminContext>, name: &str) -> Response<Body> {
     let Some(member) = map.member_named(name) else {
         return text_response(StatusCode::NOT_FOUND, format!("no member named {name}\n"));
     };
+    let warning =
+        preview::eviction_warning(core, MapChange::MarkLeaving { node: member.node }).await;
+    // Another member may have begun to leave meanwhile.
+    let map = core.member_map().unwrap_or_else(|| Arc::clone(&map));
     let staying =
         map.members.values().filter(|it| it.state == MemberState::Active && it.node != member.node);
     if let Err(reason) = scale::check_members_count(&map, staying.count()) {
         return text_response(StatusCode::CONFLICT, format!("{reason}; add a node first\n"));
     }
-    let warning =
-        preview::eviction_warning(core, MapChange::MarkLeaving { node: member.node }).await;
     match controller_client::request_leave(&core.control, member.node, LeaveMode::Drain).await {
         Ok(()) => {
             text_response(StatusCode::ACCEPTED, format!("{name} is being drained{warning}\n"))

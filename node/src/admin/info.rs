@@ -25,7 +25,7 @@ use crate::partition::Partition;
 use crate::shared::VERSION;
 use crate::stats::{CommandCount, Rates};
 
-/// The port and the selected database of the client that asks.
+/// The port and the database of the client that asks.
 #[derive(Clone, Copy)]
 pub(crate) struct Viewer {
     pub(crate) origin: Origin,

@@ -32,7 +32,10 @@ pub(crate) async fn scale(
     unfit.extend(map.members.keys().copied().filter(|&node| !status::is_responsive(core, node)));
     let (active_count, surplus) = surplus_members(&map, &unfit, target);
     let changes = surplus.iter().map(|it| MapChange::MarkLeaving { node: it.node }).collect();
-    let eviction = preview::eviction(core, changes).await.ok().flatten();
+    let eviction = preview::eviction(core, changes).await;
+    if core.member_map().is_some_and(|now| now.active_count() < active_count) {
+        return Err("another member has begun to leave; repeat the request".to_owned());
+    }
     if !is_dry_run {
         for (drained_count, member) in surplus.iter().enumerate() {
             let requested =
@@ -52,7 +55,8 @@ pub(crate) async fn scale(
         leaving: surplus.iter().map(|member| member.name.clone()).collect(),
         missing_count: target.saturating_sub(active_count),
         dry_run: is_dry_run,
-        eviction,
+        eviction_unknown: eviction.clone().err(),
+        eviction: eviction.ok().flatten(),
     })
 }
 

@@ -72,7 +72,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
                 partition.over_limit.notify_one();
             }
             subscribers_of(partition).remove_inactive(now);
-            let is_protected = map.is_protected(partition.id.database());
+            let is_protected = core.partitions.is_protected(partition.id.database());
             partition.memory.follow_protection(&mut partition.store.lock(), is_protected);
             if partition.leads() && needs_expiry(partition) {
                 let partition = Arc::clone(partition);

@@ -84,13 +84,17 @@ impl PartitionContext {
 
     /// The policy by which this node evicts the keys of a database.
     pub(crate) fn policy_of(&self, database: Database) -> Policy {
+        if self.is_protected(database) { Policy::NoEviction } else { self.shared.settings.policy() }
+    }
+
+    /// Returns true if the cluster protects a database, or is about to for the flag of this node.
+    pub(crate) fn is_protected(&self, database: Database) -> bool {
         // Read first: it is cleared after the map has changed.
         let pending = *self.pending_protection.lock();
-        let is_protected = self.shared.cluster_map.newest().is_some_and(|map| {
+        self.shared.cluster_map.newest().is_some_and(|map| {
             let all = map.databases.noeviction.union(pending);
             map.any_key_number(database).is_some_and(|number| all.contains(number))
-        });
-        if is_protected { Policy::NoEviction } else { self.shared.settings.policy() }
+        })
     }
 
     /// Passes the settings that `CONFIG SET` changes to the compressor, the Raft groups and their files.

@@ -18,6 +18,7 @@ mod threshold;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -176,6 +177,7 @@ impl Evictor {
             let samples: Vec<_> = samples.into_iter().zip(&partitions).map(or_local).collect();
             self.next_demand(core, &partitions, &samples, excess_bytes)
         };
+        core.memory.is_stalled.store(!may_evict, Ordering::Relaxed);
         let is_growing = may_evict && excess_bytes - self.excess_bytes_min > growth_bytes_max(core);
         let mut shortages = BTreeMap::<_, Vec<_>>::new();
         for partition in partitions {

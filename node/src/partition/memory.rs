@@ -26,6 +26,9 @@ const LIMIT_BYTES_MIN: u64 = 64;
 /// The savings of a smaller replica count as if it had this size.
 const SMALL_REPLICA_BYTES: usize = 256 << 10;
 
+/// Protected writes may exceed the limit by this part of it while other partitions cannot evict, as in a failover.
+const STALLED_EXCESS_PARTS: u64 = 4;
+
 /// Memory used by the replicas on this node.
 pub(crate) struct NodeMemory {
     settings: Arc<RuntimeConfig>,
@@ -42,6 +45,8 @@ pub(crate) struct NodeMemory {
     saved_percent: AtomicU64,
     /// True if any member may have compressed strings.
     has_compression: AtomicBool,
+    /// True while no partition evicts for this node.
+    pub(super) is_stalled: AtomicBool,
     /// Wakes the task for eviction.
     pub(super) over_limit: Notify,
 }
@@ -68,6 +73,7 @@ impl NodeMemory {
             reclaiming_count: AtomicU64::new(0),
             saved_percent: AtomicU64::new(0),
             has_compression: AtomicBool::new(false),
+            is_stalled: AtomicBool::new(false),
             over_limit: Notify::new(),
         }
     }
@@ -169,6 +175,14 @@ impl NodeMemory {
         }
     }
 
+    /// Returns true if protected keys have grown far into the memory of partitions that do not evict. The writes of other
+    /// databases evict their own keys then.
+    fn is_overrun(&self) -> bool {
+        self.is_stalled.load(Ordering::Relaxed)
+            && self.excess_bytes().min(self.protected_bytes())
+                > self.settings.maxmemory() / STALLED_EXCESS_PARTS
+    }
+
     /// Returns true if the protected databases alone exceed the limit.
     pub(crate) fn is_full_of_protected_keys(&self) -> bool {
         (1..self.protected_bytes()).contains(&self.settings.maxmemory())
@@ -179,6 +193,7 @@ impl NodeMemory {
         let policy = self.settings.policy();
         policy != Policy::NoEviction
             && !self.is_full_of_protected_keys()
+            && !self.is_overrun()
             && (!policy.is_volatile() || self.volatile_count.load(Ordering::Relaxed) > 0)
     }
 }

@@ -375,7 +375,7 @@ pub(crate) async fn open_partition(
     let clock = Arc::new(PartitionClock::new(Instant::now(), UnixMillis::new(0)));
     let memory = Arc::new(core.memory.add_replica());
     store.lock().follow_compressor(&core.compressor);
-    memory.follow_protection(&mut store.lock(), map.is_protected(id.database()));
+    memory.follow_protection(&mut store.lock(), core.is_protected(id.database()));
     let new = NewReplica { replica, partition: id, generation, hash_seed: seed };
     let listener = (core.new_listener)(&new);
     let state_machine = Arc::new(PartitionStateMachine {

@@ -182,6 +182,11 @@ impl ConnectionState {
         self.protocol
     }
 
+    /// The database that the selected number means on the port of the client.
+    fn resolved_database(&self) -> Database {
+        self.core.partitions.routing.load().database(self.client.origin, self.database)
+    }
+
     /// The selected database.
     pub(super) fn database(&self) -> Database {
         self.database

@@ -437,4 +437,8 @@ pub struct Scaling {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "Eviction"))]
     pub eviction: Option<Eviction>,
+    /// The reason why `eviction` is missing although keys may be evicted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "String"))]
+    pub eviction_unknown: Option<String>,
 }

@@ -109,15 +109,21 @@ impl<'a> ClusterLoad<'a> {
         // Clients wait for all replicas of a new database.
         let is_new =
             || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
-        // A new leader of the controller has no reports yet, and the partition may have any size.
-        let unknown_bytes = || if group == GroupId::Controller || is_new() { 0 } else { u64::MAX };
-        let bytes = self.report(group).map_or_else(unknown_bytes, |report| report.bytes);
         let is_unreachable = self.is_out_of_reach(group, node)
             || self.observed.disconnected.contains(&node) && is_new();
         self.candidates.contains(&node)
             && !is_unreachable
             && !self.observed.failed_disks.contains(&node)
-            && self.has_memory(group, node, bytes)
+            && self.has_memory(group, node, self.bytes_max(group))
+    }
+
+    /// The size of a group. A new leader of the controller has no reports yet, and an open partition may have any size.
+    fn bytes_max(&self, group: GroupId) -> u64 {
+        match (self.report(group), group) {
+            (Some(report), _) => report.bytes,
+            (None, GroupId::Partition(id)) if self.cluster_map.is_open(id.database()) => u64::MAX,
+            (None, _) => 0,
+        }
     }
 
     /// Returns true if the leader of a partition could not send a copy to the node.
@@ -141,9 +147,8 @@ impl<'a> ClusterLoad<'a> {
             return self.free_bytes.get(&node).is_none_or(|&free_bytes| free_bytes >= bytes);
         };
         let placed = self.cluster_map.replicas_on(node).map(|(it, ..)| it);
-        let reports =
-            placed.filter(|&it| it != group && is_protected(it)).filter_map(|it| self.report(it));
-        reports.map(|it| it.bytes).fold(bytes, u64::saturating_add) <= limit
+        let others = placed.filter(|&it| it != group && is_protected(it));
+        others.map(|it| self.bytes_max(it)).fold(bytes, u64::saturating_add) <= limit
     }
 
     pub(super) fn is_auto(&self) -> bool {

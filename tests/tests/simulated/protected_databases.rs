@@ -91,6 +91,27 @@ fn no_protected_key_is_evicted_for_a_stalled_partition() {
     cluster.wait(5 * SECOND);
     assert!(used_bytes(&mut cluster, leader) > 2 << 20);
     assert_eq!(keys_count(&mut cluster, &jobs), 1000);
+    assert!(cluster.send_command(&jobs, "SET k v").starts_with("-OOM"), "nothing can make room");
+}
+
+#[test]
+fn the_reported_policy_follows_the_numbers_of_a_standalone_cluster() {
+    let mut config = super::sharded_database::standalone();
+    config.sharded_database = Some(1);
+    let mut cluster =
+        Cluster::builder(1).config(config).maxmemory(LIMIT_BYTES, Policy::AllKeysLru).build(6908);
+    for protected in 0..2 {
+        assert_eq!(
+            send(&mut cluster, (1, 0), &format!("CONFIG SET noeviction-databases {protected}")),
+            "OK"
+        );
+        for (database, command) in
+            (0..2).flat_map(|it| [(it, "INFO memory"), (it, "CONFIG GET maxmemory-policy")])
+        {
+            let reply = send(&mut cluster, (1, database), command);
+            assert_eq!(reply.contains("noeviction"), database == protected, "{database}: {reply}");
+        }
+    }
 }
 
 #[test]

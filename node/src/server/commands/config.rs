@@ -142,7 +142,7 @@ impl ConnectionState {
                 }
                 if let Some((_, value)) = settings.iter_mut().find(|it| it.0 == "maxmemory-policy")
                 {
-                    *value = self.core.shared.reported_policy(self.database).to_string();
+                    *value = self.core.shared.reported_policy(self.resolved_database()).to_string();
                 }
                 reply.map(settings.len());
                 reply.bulks(settings.iter().flat_map(|(name, value)| [*name, value]));

@@ -99,7 +99,7 @@ impl ConnectionState {
             let is_master = roles::is_master(&self.core.admin, self.origin);
             self.client.update_details(|details| details.saw_master = Some(is_master));
         }
-        let viewer = info::Viewer { origin: self.origin, database: self.database };
+        let viewer = info::Viewer { origin: self.origin, database: self.resolved_database() };
         let text = info::text(&self.core.admin, viewer, sections);
         let text = saves::amend_info(&self.core, text);
         if !info::has_keyspace(sections) {

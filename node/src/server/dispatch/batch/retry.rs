@@ -174,7 +174,7 @@ impl Backlog {
         let mut result = entry.result.expect("it is not retried");
         self.progress += 1;
         if let Some(piece) = entry.copy.and_then(|copy| copy.piece) {
-            let is_last = piece.is_last;
+            let (is_last, is_read) = (piece.is_last, piece.effect == Effect::Reads);
             self.pieces.push((piece, result));
             if !is_last {
                 return;
@@ -184,7 +184,8 @@ impl Backlog {
             let (has_room, pieces) = (self.has_room(), std::mem::take(&mut self.pieces));
             self.held_bytes -= bytes;
             result = match bytes > INLINE_BYTES_MAX || keys_count >= MANY_KEYS_COUNT {
-                true if !has_room && bytes > INLINE_BYTES_MAX => {
+                // The error would claim that a write had no effect.
+                true if is_read && !has_room && bytes > INLINE_BYTES_MAX => {
                     CommandResult::Failed(ErrorReply::ReplyTooBig)
                 }
                 true => Box::pin(off_loop(move || split::merge(pieces, protocol))).await,

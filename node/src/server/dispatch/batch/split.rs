@@ -35,7 +35,7 @@ const PIECE_KEYS_COUNT_MAX: usize = 1024;
 /// The relation of a piece to its command.
 pub(super) struct Piece {
     shape: Shape,
-    effect: Effect,
+    pub(super) effect: Effect,
     /// The indexes of its keys among those of the command.
     places: Vec<u32>,
     pub(super) is_last: bool,
