@@ -83,6 +83,8 @@ pub struct MemoryAdvert {
     pub compression: u8,
     /// The most that one of its replicas would grow without compression.
     pub saved_percent: u64,
+    /// The bytes by which all of them would grow, rounded up.
+    pub saved_bytes: u64,
 }
 
 impl MemoryAdvert {
@@ -180,11 +182,17 @@ impl NodeMeta {
             MetaKey::Epoch => format!("{}.{}", self.epoch.generation.number(), self.epoch.index),
             MetaKey::Leaderships => self.leaderships_text(),
             MetaKey::Memory => {
-                let MemoryAdvert { used_bytes, limit_bytes, evicts, compression, saved_percent } =
-                    self.memory;
+                let MemoryAdvert {
+                    used_bytes,
+                    limit_bytes,
+                    evicts,
+                    compression,
+                    saved_percent,
+                    saved_bytes,
+                } = self.memory;
                 let text = format!("{used_bytes} {limit_bytes} {}", u8::from(evicts));
                 if self.memory.has_compression() {
-                    format!("{text} {compression} {saved_percent}")
+                    format!("{text} {compression} {saved_percent} {saved_bytes}")
                 } else {
                     text
                 }
@@ -275,6 +283,7 @@ fn parse_memory(text: &str) -> Option<MemoryAdvert> {
         evicts: next::<u8>(&mut parts)? != 0,
         compression: next(&mut parts).unwrap_or(0),
         saved_percent: next(&mut parts).unwrap_or(0),
+        saved_bytes: next(&mut parts).unwrap_or(0),
     })
 }
 

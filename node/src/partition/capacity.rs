@@ -28,9 +28,13 @@ fn limited_members(view: &View) -> impl Iterator<Item = (NodeId, MemoryAdvert, u
 /// Free memory of the members that do not evict keys to make room for a replica.
 pub(crate) fn free_bytes_by_node(view: &View) -> BTreeMap<NodeId, u64> {
     let strict = limited_members(view).filter(|&(_, memory, growth)| !memory.evicts || growth > 0);
+    // One small replica with an extreme ratio must not keep all others out.
+    let saved_bytes =
+        view.alive.values().map(|it| it.meta.memory.saved_bytes).fold(0, u64::saturating_add);
     let free = strict.map(|(node, memory, growth_percent)| {
         let bytes = memory.limit_bytes.saturating_sub(memory.used_bytes);
-        (node, bytes.saturating_mul(100) / growth_percent.saturating_add(100))
+        let scaled_bytes = bytes.saturating_mul(100) / growth_percent.saturating_add(100);
+        (node, scaled_bytes.max(bytes.saturating_sub(saved_bytes)))
     });
     free.collect()
 }

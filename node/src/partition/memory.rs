@@ -43,6 +43,7 @@ pub(crate) struct NodeMemory {
     reclaiming_count: AtomicU64,
     /// See [`MemoryAdvert::saved_percent`].
     saved_percent: AtomicU64,
+    saved_bytes: AtomicU64,
     /// True if any member may have compressed strings.
     has_compression: AtomicBool,
     /// True while no partition evicts for this node.
@@ -72,6 +73,7 @@ impl NodeMemory {
             volatile_count: AtomicU64::new(0),
             reclaiming_count: AtomicU64::new(0),
             saved_percent: AtomicU64::new(0),
+            saved_bytes: AtomicU64::new(0),
             has_compression: AtomicBool::new(false),
             is_stalled: AtomicBool::new(false),
             over_limit: Notify::new(),
@@ -133,17 +135,20 @@ impl NodeMemory {
             evicts: has_room || self.can_evict(),
             compression: self.settings.compression() as u8,
             saved_percent: self.saved_percent.load(Ordering::Relaxed),
+            saved_bytes: self.saved_bytes.load(Ordering::Relaxed).next_multiple_of(step),
         }
     }
 
     /// Records the gain of compression in the local replicas, and if any member has one.
     pub(crate) fn observe_compression(&self, replicas: impl Iterator<Item = Usage>, view: &View) {
-        // Small replicas may have any ratio.
-        let percents = replicas.map(|it| {
-            100 * it.saved_bytes.max(0).unsigned_abs() / it.bytes.max(SMALL_REPLICA_BYTES)
-        });
-        self.saved_percent
-            .store(percents.max().unwrap_or(0).next_multiple_of(10) as u64, Ordering::Relaxed);
+        let (mut percent_max, mut all_bytes) = (0, 0);
+        for usage in replicas {
+            let bytes = usage.expanded_bytes().saturating_sub(usage.bytes);
+            percent_max = percent_max.max(100 * bytes / usage.bytes.max(SMALL_REPLICA_BYTES));
+            all_bytes += bytes;
+        }
+        self.saved_percent.store(percent_max.next_multiple_of(10) as u64, Ordering::Relaxed);
+        self.saved_bytes.store(all_bytes as u64, Ordering::Relaxed);
         let mut members = view.alive.values().map(|it| it.meta.memory).chain([self.metadata()]);
         self.has_compression.store(members.any(MemoryAdvert::has_compression), Ordering::Relaxed);
     }

@@ -64,7 +64,7 @@ impl Installation {
         entry: &Bytes,
     ) -> Result<Option<BoxFuture<'static, ()>>, Corrupt> {
         let (mut store, install) = (self.state_machine.store.lock(), Some(&self.install));
-        if store.catch_up_compression() {
+        if store.needs_compression_pause() {
             return Ok(Some(self.state_machine.pause_between_slices()));
         }
         if let Some(rehearsal) = store.plan_rehearsal((index, entry), install, EventFilter::default)

@@ -155,7 +155,7 @@ impl StateMachine for PartitionStateMachine {
         let filter =
             || if needs_result { self.pubsub.event_filter() } else { EventFilter::default() };
         let mut store = self.store.lock();
-        if store.catch_up_compression() {
+        if store.needs_compression_pause() {
             return Some(self.pause_between_slices());
         }
         if let Some(rehearsal) = store.plan_rehearsal((index, payload), None, filter) {

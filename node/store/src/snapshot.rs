@@ -73,6 +73,9 @@ const CURSORS_MAX: usize = 64;
 const CURSOR_IDLE_MS_MAX: u64 = 120_000;
 /// Budget per piece for freeing the garbage of a slot that has arrived in part, where no active expiry runs.
 const GARBAGE_BUDGET: usize = 16_384;
+/// A slot is sent again from the start if its changed items would grow by more than this in one piece. Short writes can
+/// change gigabytes of compressed values.
+const CHANGED_SAVED_BYTES_MAX: isize = 32 << 20;
 
 const VERSION: u8 = 6;
 const RECORD_PARTITION: u8 = 0;
@@ -483,6 +486,11 @@ fn encode_slot(
 ) -> Option<SlotProgress> {
     let changed =
         cursor.as_ref().and_then(|it| table.changes()?.since(it.changes_seen, it.progress.place));
+    let changed = changed.filter(|places| {
+        let items = places.iter().flat_map(|&it| table.items_with_hash(KeyHash::from_place(it)));
+        table.usage().saved_bytes <= CHANGED_SAVED_BYTES_MAX
+            || items.map(Item::saved_bytes).sum::<isize>() <= CHANGED_SAVED_BYTES_MAX
+    });
     out.push(RECORD_SLOT);
     out.extend_from_slice(&slot.number().to_le_bytes());
     out.extend_from_slice(&table.applied_index.to_le_bytes());

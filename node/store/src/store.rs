@@ -491,6 +491,9 @@ impl Store {
         if cfg!(debug_assertions) {
             crate::table::visits::add(keys_of_write(write).count());
         }
+        if self.compression.is_some() {
+            self.count_expansions(at, write);
+        }
         let (stamp, settings) = (scope.stamp, (self.seed, self.value_bytes_max));
         let mut events = std::mem::take(&mut self.removals.events);
         // One value, so that each write passes one pointer to its closure.

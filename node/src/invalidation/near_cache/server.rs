@@ -228,6 +228,11 @@ impl ServedLoad<'_> {
                     let value = Bytes::from(value.into_owned());
                     LoadedValue::Value { ttl: ttl.map(Duration::from_millis), value }
                 }
+                // Its expansion was work, too.
+                Reply::Bulk(std::borrow::Cow::Owned(value)) => {
+                    bytes += value.len();
+                    LoadedValue::Uncacheable
+                }
                 Reply::Nil => LoadedValue::Absent,
                 _ => LoadedValue::Uncacheable,
             });

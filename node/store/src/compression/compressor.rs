@@ -147,6 +147,14 @@ impl Compressor {
         self.lock().trainer.as_ref().is_some_and(Trainer::is_untrained)
     }
 
+    /// The part of these bytes that the next dictionary might save: all if it is the first, and otherwise half.
+    pub(super) fn possible_gain(&self, bytes: usize) -> usize {
+        self.lock()
+            .trainer
+            .as_ref()
+            .map_or(0, |it| if it.is_untrained() { bytes } else { bytes / 2 })
+    }
+
     /// Asks for a review with the latest values.
     pub(super) fn request_review(&self) {
         self.lock().trainer.iter_mut().for_each(Trainer::request_review);
@@ -196,7 +204,7 @@ impl Compressor {
             } else {
                 item.expanded()
             };
-            return (is_retired || best.bytes() < item.bytes()).then_some(best);
+            return (is_retired || best.bytes() <= item.bytes()).then_some(best);
         }
         let failures = self.failures_of(item);
         if is_worthwhile(&compressed) {
@@ -208,6 +216,22 @@ impl Compressor {
             failures.fetch_add(1, Ordering::Relaxed);
         }
         None
+    }
+
+    /// Compresses a string that was plain for a while. Its best dictionary may be an earlier one.
+    pub(super) fn restore(&self, item: &Item) -> Option<Item> {
+        let state = self.lock();
+        let mut codecs = Vec::from_iter(state.dictionaries.iter().filter_map(Weak::upgrade));
+        codecs
+            .retain(|it| !it.is_retired.load(Ordering::Relaxed) && !Arc::ptr_eq(it, &state.codec));
+        codecs.push(Arc::clone(&state.codec));
+        drop(state);
+        codecs
+            .iter()
+            .rev()
+            .map(|it| compress_with(it, item, &item.value()))
+            .min_by_key(Item::bytes)
+            .filter(is_worthwhile)
     }
 
     /// Returns the form of a string with the current codec. A plain one becomes a sample.

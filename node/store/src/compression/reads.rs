@@ -70,16 +70,20 @@ impl<'s> Reader<'s> {
     }
 }
 
+/// Returns false if a write certainly reads no string.
+pub(super) fn may_expand(write: &Write<'_>) -> bool {
+    let is_blind = matches!(
+        write,
+        Write::Set { when: SetCondition::Always, reply: SetReply::Done, .. } | Write::Expire { .. }
+    );
+    !is_blind && !matches!(write.describe().value, ValueUse::Ignored | ValueUse::Element(_))
+}
+
 impl Store {
     /// Bytes that any replica may have to expand for a write. Others may have compressed a value that is plain here.
     #[must_use]
     pub fn expansion_bytes(&self, write: &Write<'_>) -> usize {
-        let is_blind = matches!(
-            write,
-            Write::Set { when: SetCondition::Always, reply: SetReply::Done, .. }
-                | Write::Expire { .. }
-        );
-        if is_blind || matches!(write.describe().value, ValueUse::Ignored | ValueUse::Element(_)) {
+        if !may_expand(write) {
             return 0;
         }
         let strings = keys_of_write(write)

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::compressor::{Compressor, ForcedCompression, is_candidate};
 use super::queue::{KeyRef, Queue};
-use super::reads::HotKeys;
+use super::reads::{HotKeys, may_expand};
 use crate::operation::description::ValueUse;
 use crate::table::item::{Item, ValueKind};
 use crate::table::key_hash::KeyHash;
@@ -23,6 +23,9 @@ const STEP_BYTES: usize = 32;
 
 /// The same for a piece of a snapshot. Only one that repeats many changes is larger, and a pass does its rest.
 const PIECE_BYTES: usize = 1 << 20;
+
+/// Entries pause after their steps have expanded this much.
+const EXPANDED_BYTES_MAX: usize = 4 << 20;
 
 /// Time for which a written string stays plain, and the size of their queue: a part of the store, within bounds.
 const WRITTEN_MS: u64 = 500;
@@ -46,6 +49,8 @@ pub(crate) struct Schedule {
     now_ms: u64,
     /// The work that the current slice may still do.
     budget: usize,
+    /// Bytes that steps may have expanded since the last pause.
+    expanded_bytes: usize,
     written: Queue,
     hot: Queue,
     pub(super) hot_keys: HotKeys,
@@ -104,6 +109,27 @@ impl Store {
             && self.run_slice(|schedule, store| {
                 schedule.is_behind(store) && schedule.compress_written(store)
             })
+    }
+
+    /// Returns true if other tasks have to run before the next entry: compression is still behind after another slice, or the last
+    /// entries have expanded many values.
+    pub fn needs_compression_pause(&mut self) -> bool {
+        let due = self.compression.as_mut().filter(|it| it.expanded_bytes > EXPANDED_BYTES_MAX);
+        due.map(|it| it.expanded_bytes = 0).is_some() || self.catch_up_compression()
+    }
+
+    /// Counts the compressed strings that a step on the slot with this index is about to read.
+    #[inline(never)]
+    pub(crate) fn count_expansions(&mut self, at: usize, write: &Write<'_>) {
+        let table = &self.slots[at];
+        if let Some(schedule) = &mut self.compression
+            && table.usage().saved_bytes != 0
+            && may_expand(write)
+        {
+            let items = keys_of_write(write).filter_map(|key| table.find(table.hash_of(key), key));
+            schedule.expanded_bytes +=
+                items.filter(|it| it.is_compressed()).map(Item::value_len).sum::<usize>();
+        }
     }
 
     /// Does one slice of all work that is due at this time of a monotonic clock. Returns true if more is due.
@@ -186,6 +212,7 @@ impl Schedule {
             compressor: Arc::clone(compressor),
             now_ms: 0,
             budget: 0,
+            expanded_bytes: 0,
             written: Queue::default(),
             hot: Queue::default(),
             hot_keys: HotKeys::default(),
@@ -206,13 +233,15 @@ impl Schedule {
         if !is_candidate(&item) || !self.compressor.is_on() {
             return item;
         }
-        let is_tried = self.budget > 0 && self.compressor.admits(item.value_len());
         if self.budget == 0 {
             self.request_pass();
+            self.provisional_bytes += item.bytes();
+            return item;
         }
         self.spend(item.value_len());
+        let is_tried = self.compressor.admits(item.value_len());
         let item = is_tried.then(|| self.compressor.shrink(&item)).flatten().unwrap_or(item);
-        self.provisional_bytes += item.bytes();
+        self.provisional_bytes += self.compressor.possible_gain(item.bytes());
         item
     }
 
@@ -236,28 +265,38 @@ impl Schedule {
             return self.compress_written(store);
         }
         if is_due(&self.hot, HOT_MS) {
-            self.hot.pop(self.now_ms).into_iter().for_each(|key| self.compress_key(store, key));
+            if let Some((at, entry)) =
+                self.hot.pop(self.now_ms).and_then(|key| find_candidate(store, key))
+            {
+                let item = store.slots[at].item(entry);
+                self.spend(item.value_len() * self.compressor.dictionaries_count().max(1));
+                if let Some(smaller) = self.compressor.restore(item) {
+                    store.update_slot(at, |table| table.change_form(entry, smaller));
+                }
+            }
             return true;
         }
         is_on && (self.expand_hot(store) || self.continue_pass(store))
     }
 
     fn compress_written(&mut self, store: &mut Store) -> bool {
-        self.written.pop(self.now_ms).into_iter().for_each(|key| self.compress_key(store, key));
-        true
-    }
-
-    fn compress_key(&mut self, store: &mut Store, KeyRef { at, hash }: KeyRef) {
-        let table = &store.slots[at];
-        if let Some(entry) = table.locate_hash(hash).filter(|&it| is_candidate(table.item(it))) {
+        if let Some((at, entry)) =
+            self.written.pop(self.now_ms).and_then(|key| find_candidate(store, key))
+        {
             self.shrink(store, at, entry);
         }
+        true
     }
 
     fn shrink(&mut self, store: &mut Store, at: usize, entry: EntryRef) {
         let (item, is_untrained) = (store.slots[at].item(entry), self.compressor.is_untrained());
         self.spend(item.value_len());
         if let Some(smaller) = self.compressor.shrink(item) {
+            if item.is_compressed() {
+                self.provisional_bytes = self
+                    .provisional_bytes
+                    .saturating_sub(item.bytes().saturating_sub(smaller.bytes()));
+            }
             store.update_slot(at, |table| table.change_form(entry, smaller));
         }
         if is_untrained {
@@ -315,4 +354,10 @@ impl Schedule {
     fn spend(&mut self, bytes: usize) {
         self.budget = self.budget.saturating_sub(bytes);
     }
+}
+
+/// The position of a queued key, if it is still plain.
+fn find_candidate(store: &Store, KeyRef { at, hash }: KeyRef) -> Option<(usize, EntryRef)> {
+    let table = &store.slots[at];
+    Some((at, table.locate_hash(hash).filter(|&it| is_candidate(table.item(it)))?))
 }

@@ -142,6 +142,14 @@ impl Overlay {
         self.table.find(KeyHash::new(key, self.seed), key).map_or(0, Item::value_len)
     }
 
+    /// The same if the copy is compressed, and otherwise 0.
+    pub(crate) fn compressed_length_of(&self, key: &[u8]) -> usize {
+        self.table
+            .find(KeyHash::new(key, self.seed), key)
+            .filter(|it| it.is_compressed())
+            .map_or(0, Item::value_len)
+    }
+
     /// Executes a read of any length, whose keys may be in several slots.
     #[must_use]
     pub fn read<'s>(&'s self, store: &'s Store, read: &Read<'_>) -> Reply<'s> {

@@ -18,8 +18,8 @@ pub const LONG_REPLY_BYTES_MAX: usize = 768 << 20;
 /// To compare an element takes about this many times less than to return or combine it.
 const EXAMINED_PER_ELEMENT: usize = 8;
 
-/// Bytes of compressed strings that an attempt expands: a few milliseconds.
-const EXPANDED_BYTES_MAX: usize = 1 << 20;
+/// The expansion of this many bytes takes as long as an element.
+const EXPANDED_BYTES_PER_ELEMENT: usize = 200;
 
 /// The limits of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,13 +61,13 @@ impl Limits {
         }
     }
 
-    /// Checks the plain size of the compressed strings of a reply, before they are expanded.
-    pub(crate) fn check_expanded(self, bytes: usize) -> Result<(), OpError> {
-        match self {
-            _ if bytes > LONG_REPLY_BYTES_MAX => Err(OpError::ReplyTooLarge),
-            Self::Attempt { .. } if bytes > EXPANDED_BYTES_MAX => Err(OpError::Interrupted),
-            Self::Attempt { .. } | Self::First | Self::Raised => Ok(()),
+    /// Checks the plain size of the compressed strings of a reply, before they are expanded, or its other strings are copied for
+    /// another thread.
+    pub(crate) fn check_expanded(self, bytes: usize, other_bytes: usize) -> Result<(), OpError> {
+        if bytes + other_bytes > LONG_REPLY_BYTES_MAX {
+            return Err(OpError::ReplyTooLarge);
         }
+        self.check_read(bytes / EXPANDED_BYTES_PER_ELEMENT)
     }
 
     /// Checks the number of elements that a read may compare.

@@ -53,10 +53,12 @@ impl<'s> Reader<'s> {
             let value = value.inspect(|value| prefetch(*value));
             values.push(value.map_or(Reply::Nil, |value| Reply::Bulk(Cow::Borrowed(value))));
         });
-        if let Err(error) =
-            self.limits.check_expanded(compressed.iter().map(|(_, it)| it.value_len()).sum())
-        {
-            return Reply::Error(error);
+        if !compressed.is_empty() {
+            let plain_bytes = values.iter().map(crate::reply_bytes).sum();
+            let expanded_bytes = compressed.iter().map(|(_, it)| it.value_len()).sum();
+            if let Err(error) = self.limits.check_expanded(expanded_bytes, plain_bytes) {
+                return Reply::Error(error);
+            }
         }
         for (at, item) in compressed {
             values[at] = Reply::Bulk(self.string_of(item));

@@ -15,6 +15,9 @@ use crate::table::writer::{KeySlot, NewEntry, Outcome, Writer};
 use crate::text::number::parse_integer;
 use crate::{Expiry, LongDouble, OpError, Reply, SetCondition, SetReply};
 
+/// The length of the lowest integer.
+const INTEGER_BYTES_MAX: usize = 20;
+
 impl Writer<'_> {
     pub(crate) fn set(
         &mut self,
@@ -61,12 +64,19 @@ impl Writer<'_> {
         when: SetCondition<'_>,
     ) -> Result<bool, OpError> {
         let current = || self.string_value(key_slot);
+        // The lengths spare most expansions.
+        let equals = |value: &[u8]| {
+            let item = self.string_at(key_slot)?.map(|at| self.table.item(at));
+            let is_equal =
+                item.is_some_and(|it| it.value_len() == value.len() && it.value() == value);
+            Ok::<_, OpError>(is_equal)
+        };
         Ok(match when {
             SetCondition::Always => true,
             SetCondition::Absent => key_slot.value_at.is_none(),
             SetCondition::Present => key_slot.value_at.is_some(),
-            SetCondition::Equal(value) => current()?.as_deref() == Some(value),
-            SetCondition::NotEqual(value) => current()?.as_deref() != Some(value),
+            SetCondition::Equal(value) => equals(value)?,
+            SetCondition::NotEqual(value) => !equals(value)?,
             SetCondition::DigestEqual(digest) => has_digest(current()?.as_deref(), digest)?,
             SetCondition::DigestNotEqual(digest) => !has_digest(current()?.as_deref(), digest)?,
         })
@@ -106,6 +116,9 @@ impl Writer<'_> {
     pub(crate) fn add(&mut self, key: &[u8], delta: i64) -> Outcome {
         let key_slot = self.find_key(key);
         let before = match self.string_at(key_slot)? {
+            Some(at) if self.table.item(at).value_len() > INTEGER_BYTES_MAX => {
+                return Err(OpError::NotAnInteger);
+            }
             Some(at) => parse_integer(&self.table.item(at).value()).ok_or(OpError::NotAnInteger)?,
             None => 0,
         };

@@ -103,6 +103,13 @@ fn a_dictionary_is_trained_for_existing_values_and_again_when_they_change() {
     assert!(ratio(&p.store) > 3.0, "{}", ratio(&p.store));
     assert_eq!(p.get(&key(0)), Some(record(1)(0)));
     assert_eq!(node.compressor.dictionaries_count(), 2);
+
+    let bytes = p.store.bytes();
+    p.get(&key(0));
+    node.run(&mut p.store, 100);
+    assert!(p.store.bytes() > bytes);
+    node.run(&mut p.store, 31_000);
+    assert_eq!(p.store.bytes(), bytes, "a hot value returns to the earlier dictionary");
 }
 
 #[test]
@@ -188,6 +195,24 @@ fn limits_and_reported_sizes_count_plain_bytes() {
     assert!(p.store.try_read(Some(slot), &many(10), p.now).is_some());
     assert!(p.store.try_read(Some(slot), &many(100), p.now).is_none());
     assert_eq!(p.read(key, many(16_000)), Reply::Error(OpError::ReplyTooLarge));
+}
+
+#[test]
+fn short_writes_cause_no_long_expansion() {
+    let (mut p, mut node) = start(Compression::Zstd);
+    node.fill(&mut p, 0..800, zeros);
+    let mut position = 0;
+    for _ in 0..200 {
+        position = p.store.snapshot_piece(position, &mut Vec::new()).expect("more follow");
+    }
+    assert!(!p.store.needs_compression_pause());
+    (0..800).for_each(|it| {
+        drop(p.write(Write::GetExpire { key: &key(it), expiry: Expiry::After(9000) }))
+    });
+    assert!(p.store.needs_compression_pause() && !p.store.needs_compression_pause());
+    let mut piece = Vec::new();
+    p.store.snapshot_piece(position, &mut piece);
+    assert!(piece.len() < 300 << 10, "{}", piece.len());
 }
 
 #[test]

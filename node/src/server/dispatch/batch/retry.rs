@@ -30,7 +30,7 @@ use crate::server::execute::long_replies::INLINE_BYTES_MAX;
 use crate::server::execute::reply_size::fits;
 use crate::server::execute::result::CommandResult;
 use crate::server::execute::round::READY_BYTES_MAX;
-use crate::server::request::decoder;
+use crate::server::request::{Effect, decoder};
 
 /// A retry takes one command, and this many for each one that the previous attempt has completed. So the work for commands
 /// that are not reached, and the replies that wait, stay proportional to the progress.
