@@ -73,6 +73,14 @@ pub(crate) struct Candidates<'s> {
     buckets_left: Cell<usize>,
 }
 
+/// The first candidate of a run: its block, the candidates before it there, and a random number.
+#[derive(Clone, Copy)]
+struct RunStart {
+    block: usize,
+    skipped: usize,
+    number: usize,
+}
+
 /// The part of a run that is in one slot.
 struct RunPart {
     at: usize,
@@ -120,6 +128,7 @@ impl<'s> Candidates<'s> {
     fn draw(&self, starts: impl Iterator<Item = u64>, run_items: usize) -> Vec<Candidate<'s>> {
         let items_count = starts.size_hint().0 * run_items;
         let mut parts = Vec::with_capacity(items_count);
+        let starts = Vec::from_iter(starts.filter_map(|random| self.start_of(random)));
         for start in starts {
             self.add_run(&mut parts, start, run_items);
         }
@@ -133,11 +142,24 @@ impl<'s> Candidates<'s> {
         candidates
     }
 
-    /// Divides a run among the slots, from that of a random candidate on.
-    fn add_run(&self, parts: &mut Vec<RunPart>, random: u64, mut missing: usize) {
-        let Some(rank) = (random as usize).checked_rem(self.count) else { return };
-        let first = self.sums.partition_point(|&sum| sum <= rank);
-        let mut skipped = rank - (self.sums[first] - self.blocks[first]);
+    /// Selects a random candidate, and starts to load the slots of its block.
+    fn start_of(&self, random: u64) -> Option<RunStart> {
+        let rank = (random as usize).checked_rem(self.count)?;
+        let block = self.sums.partition_point(|&sum| sum <= rank);
+        self.slots[block * BLOCK_SLOTS..]
+            .iter()
+            .take(BLOCK_SLOTS)
+            .for_each(SlotTable::prefetch_buckets_address);
+        Some(RunStart {
+            block,
+            skipped: rank - (self.sums[block] - self.blocks[block]),
+            number: (random >> 32) as usize,
+        })
+    }
+
+    /// Divides a run among the slots, from that of its first candidate on.
+    fn add_run(&self, parts: &mut Vec<RunPart>, start: RunStart, mut missing: usize) {
+        let RunStart { block: first, mut skipped, number } = start;
         let blocks = (first..self.blocks.len()).chain(0..first);
         for block in blocks.filter(|&block| self.blocks[block] > 0) {
             for at in block * BLOCK_SLOTS..self.slots.len().min((block + 1) * BLOCK_SLOTS) {
@@ -146,7 +168,7 @@ impl<'s> Candidates<'s> {
                 let count = in_slot.saturating_sub(skipped).min(missing);
                 skipped = skipped.saturating_sub(in_slot);
                 if count > 0 {
-                    let (number, buckets_count) = ((random >> 32) as usize, table.buckets_count());
+                    let buckets_count = table.buckets_count();
                     let (first_bucket, rotation) = (number % buckets_count, number / buckets_count);
                     table.prefetch_bucket(first_bucket);
                     parts.push(RunPart { at, count, first_bucket, rotation });

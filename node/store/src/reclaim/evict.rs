@@ -1,8 +1,8 @@
 //! Eviction (LRU, LFU, random, TTL, [adaptive](super::adaptive)): chooses the keys to remove when `maxmemory` is reached.
 //! The leader calls it and logs the result.
 //!
-//! It draws a pool of eight keys for each victim, and takes those with the highest scores. Redis (`evict.c`) samples
-//! five keys for each evicted key, but each of them costs a memory latency, while those of a pool overlap.
+//! It draws a pool of five keys for each victim, and takes those with the highest scores. Redis (`evict.c`) samples
+//! as many, but each of them costs a memory latency, while those of a pool overlap.
 
 use std::collections::{BTreeSet, BinaryHeap};
 use std::fmt;
@@ -18,11 +18,11 @@ use crate::{Store, UnixMillis};
 
 /// Number of keys in a sample.
 const SAMPLES_COUNT: usize = 64;
-/// Number of keys in a pool for each victim. Twice as many give the same hit ratios on traces, at twice the cost.
-const POOL_KEYS_PER_VICTIM: usize = 8;
+/// Number of keys in a pool for each victim. More hardly raise the hit ratios on traces, and the cost grows with them.
+const POOL_KEYS_PER_VICTIM: usize = 5;
 /// The smallest pools. The search starts with the second, and returns to the first after each pool with a victim: that one
 /// only completes a slice. It ends after the last: nearly all keys are taken, or not cold enough.
-const POOL_KEYS_MIN: [usize; 5] = [32, 128, 256, 256, 256];
+const POOL_KEYS_MIN: [usize; 5] = [32, 80, 256, 256, 256];
 /// More victims come from several pools, so that the tables of a pool stay in the processor's caches.
 const POOL_VICTIMS_MAX: usize = 32;
 /// Number of items that are loaded ahead of the one that is scored. Large items are aligned to pages, so their headers

@@ -68,6 +68,27 @@ impl Usage {
     pub(crate) fn entries_count(self) -> usize {
         self.keys_count + self.negatives_count
     }
+}
+
+/// The [`Usage`] of a slot without its pending writes, which have their own count.
+#[derive(Clone, Copy, Default)]
+struct ItemsUsage {
+    keys_count: usize,
+    expires_count: usize,
+    negatives_count: usize,
+    bytes: usize,
+    saved_bytes: isize,
+}
+
+impl ItemsUsage {
+    const fn with_pending(self, pending_bytes: usize) -> Usage {
+        let Self { keys_count, expires_count, negatives_count, bytes, saved_bytes } = self;
+        Usage { keys_count, expires_count, negatives_count, bytes, pending_bytes, saved_bytes }
+    }
+
+    fn entries_count(self) -> usize {
+        self.keys_count + self.negatives_count
+    }
 
     fn add(&mut self, item: &Item) {
         self.bytes += item.bytes();
@@ -103,9 +124,11 @@ pub(crate) struct EntryRef {
     index: usize,
 }
 
+/// Two cache lines. Lookups and samples for eviction read only the first.
+#[repr(C)]
 pub(crate) struct SlotTable {
     buckets: Vec<Bucket>,
-    usage: Usage,
+    usage: ItemsUsage,
     seed: u64,
     /// Lower bound of the deadlines of all items, in milliseconds; [`NEVER`] if no item has one.
     deadline_min: u64,
@@ -124,14 +147,15 @@ pub(crate) struct SlotTable {
     garbage: Option<Box<Garbage>>,
 }
 
+const _: () = assert!(size_of::<SlotTable>() <= 128);
+
 impl SlotTable {
     pub(crate) const fn new(seed: u64) -> Self {
-        let usage = Usage {
+        let usage = ItemsUsage {
             keys_count: 0,
             expires_count: 0,
             negatives_count: 0,
             bytes: 0,
-            pending_bytes: 0,
             saved_bytes: 0,
         };
         Self {
@@ -148,8 +172,9 @@ impl SlotTable {
         }
     }
 
+    #[inline]
     pub(crate) fn usage(&self) -> Usage {
-        self.usage
+        self.usage.with_pending(self.pending.as_ref().map_or(0, |it| it.bytes()))
     }
 
     /// The changes recorded during a transfer of the slot in parts.
@@ -309,7 +334,6 @@ impl SlotTable {
     pub(crate) fn update_pending<T>(&mut self, change: impl FnOnce(&mut PendingBuckets) -> T) -> T {
         let mut pending = self.pending.take().unwrap_or_default();
         let result = change(&mut pending);
-        self.usage.pending_bytes = pending.bytes();
         self.pending = Some(pending).filter(|pending| !pending.is_empty());
         result
     }
@@ -429,7 +453,6 @@ impl SlotTable {
     pub(crate) fn clear(&mut self) {
         let mut empty = Self { applied_index: self.applied_index, ..Self::new(self.seed) };
         empty.pending = self.pending.take();
-        empty.usage.pending_bytes = self.usage.pending_bytes;
         let Self { buckets, slot_meta, usage, mut garbage, .. } = std::mem::replace(self, empty);
         if usage.entries_count() > 0 || buckets.len() > FREED_BUCKETS_MAX || slot_meta.is_some() {
             garbage.get_or_insert_default().add(buckets, slot_meta, usage.bytes);
@@ -546,17 +569,16 @@ impl SlotTable {
 
     /// Same as [`SlotTable::usage`], but recounted over all items.
     pub(crate) fn recount(&self) -> Usage {
-        let mut usage = Usage::default();
+        let mut usage = ItemsUsage::default();
         self.buckets.iter().flat_map(Bucket::items).for_each(|item| usage.add(item));
         usage.bytes += self.buckets.capacity() * size_of::<Bucket>();
         usage.bytes += self.buckets.iter().map(Bucket::vector_bytes).sum::<usize>();
         usage.bytes += self.slot_meta.as_ref().map_or(0, |slot_meta| slot_meta.recount_bytes());
-        usage.pending_bytes = self.pending.as_ref().map_or(0, |pending| pending.recount_bytes());
         let items = self.buckets.iter().flat_map(Bucket::items);
         let tagged_count = items.filter(|item| item.meta().has_tags()).count();
         let counted = self.slot_meta.as_ref().map_or(0, |slot_meta| slot_meta.tagged_count());
         assert_eq!(counted, tagged_count, "count of entries with tags");
-        usage
+        usage.with_pending(self.pending.as_ref().map_or(0, |pending| pending.recount_bytes()))
     }
 
     fn retain_in_bucket(&mut self, at: usize, keep: impl FnMut(&Item) -> bool) {
