@@ -46,7 +46,7 @@ struct Args {
     /// Directory for temporary data and logs. On tmpfs, etcd does not wait for a disk.
     #[arg(long, default_value = "/dev/shm")]
     work: PathBuf,
-    /// The same for the part persistence, on the disk to measure.
+    /// The same for the parts persistence and compression, on the disk to measure.
     #[arg(long, default_value = "/var/tmp")]
     disk: PathBuf,
     /// Path of the report. Its extension is replaced by .md, .json and .svg.
@@ -61,6 +61,9 @@ struct Args {
     /// Path of a trace for the part full-cache, with one key per line; may be given several times.
     #[arg(long)]
     trace: Vec<PathBuf>,
+    /// Path of a file for the part compression, with one value per line; may be given several times.
+    #[arg(long)]
+    values: Vec<PathBuf>,
     /// Number of rounds for each case and system.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     rounds: u32,
@@ -116,11 +119,13 @@ fn run(args: Args) -> anyhow::Result<()> {
         switch: client_device.map(measure::switch_with_client),
         rounds: args.rounds,
         divisor: if args.quick { 10 } else { 1 },
+        values: args.values,
         traces: args.trace,
     };
     let usual = Part::value_variants().iter().filter(|part| !Part::UNUSUAL.contains(part));
     for part in if args.only.is_empty() { usual.copied().collect() } else { args.only } {
-        let needs_disk = part == Part::Persistence || Part::ON_DISK.contains(&part);
+        let needs_disk =
+            matches!(part, Part::Persistence | Part::Compression) || Part::ON_DISK.contains(&part);
         setup.launcher.work_dir.clone_from(if needs_disk { &args.disk } else { &args.work });
         if let Err(error) = part.run(&setup, &mut report.sections) {
             report.failures.push(format!("{part:?}: {error:#}"));

@@ -29,6 +29,8 @@ pub(crate) struct Setup {
     pub(crate) rounds: u32,
     /// Divides all times and amounts.
     pub(crate) divisor: u32,
+    /// The files with the values of the part `compression`.
+    pub(crate) values: Vec<PathBuf>,
     /// The files that the part `full-cache` replays.
     pub(crate) traces: Vec<PathBuf>,
 }
@@ -137,6 +139,12 @@ impl Setup {
     }
 }
 
+/// A new seed for each round: a repeated sequence of keys would still be in the CPU caches.
+pub(crate) fn next_seed() -> u64 {
+    static NEXT_SEED: AtomicU64 = AtomicU64::new(1);
+    NEXT_SEED.fetch_add(1, Ordering::Relaxed)
+}
+
 /// Runs a load once, with the generator on `pin`.
 pub(crate) fn measure_load(system: &System, load: &Load, pin: CpuPin) -> anyhow::Result<Sample> {
     measure_load_at(system, system.topology()?, load, pin)
@@ -149,10 +157,8 @@ pub(crate) fn measure_load_at(
     load: &Load,
     pin: CpuPin,
 ) -> anyhow::Result<Sample> {
-    static NEXT_SEED: AtomicU64 = AtomicU64::new(1);
     let mut load = load.clone();
-    // A repeated sequence of keys would still be in the CPU caches.
-    load.workload.seed = NEXT_SEED.fetch_add(1, Ordering::Relaxed);
+    load.workload.seed = next_seed();
     let run = system.prepare(&load, topology)?;
     let before = system.usage()?;
     let outcome = pin.run(run)?;

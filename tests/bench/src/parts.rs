@@ -1,6 +1,7 @@
 //! The parts of the benchmark. Each starts its own systems and adds a section to the report.
 
 mod collections;
+mod compression;
 mod cutover;
 mod failover;
 mod footprint;
@@ -52,6 +53,8 @@ pub(crate) enum Part {
     Scripts,
     Collections,
     FullCache,
+    EvictingWrites,
+    Compression,
     Tls,
     /// All of the following.
     Persistence,
@@ -64,13 +67,14 @@ pub(crate) enum Part {
 
 impl Part {
     /// Not in a run of all parts: they need more than the servers, or repeat other parts.
-    pub(crate) const UNUSUAL: [Self; 7] = [
+    pub(crate) const UNUSUAL: [Self; 8] = [
         Self::RoundTrips,
         Self::Links,
         Self::Libraries,
         Self::Instructions,
         Self::LongCommands,
         Self::DefragLoad,
+        Self::EvictingWrites,
         Self::Persistence,
     ];
 
@@ -111,6 +115,8 @@ impl Part {
             Self::Scripts => ("Scripts", throughput::scripts),
             Self::Collections => ("Collections", collections::run),
             Self::FullCache => ("Full cache", full_cache::run),
+            Self::EvictingWrites => ("Evicting writes", full_cache::evicting_writes),
+            Self::Compression => ("Compression", compression::run),
             Self::Tls => ("TLS", tls::run),
             Self::Persistence => {
                 return Self::ON_DISK.map(|part| part.run(setup, sections)).into_iter().collect();

@@ -91,6 +91,7 @@ pub(crate) enum Metric {
     PeakRssMb,
     BytesPerEntry,
     Entries,
+    LeftPercent,
     HitPercent,
     EstimatePercent,
     ErrorPoints,
@@ -108,6 +109,7 @@ pub(crate) enum Metric {
     StartMs,
     ExtraMemoryPercent,
     RelativeToRedis,
+    RelativeToPlain,
     RelativeToSet,
     RoundTrips,
     Instructions,
@@ -131,6 +133,7 @@ impl Metric {
             Self::PeakRssMb => ("peak RSS MB", 1),
             Self::BytesPerEntry => ("bytes per entry", 1),
             Self::Entries => ("entries", 0),
+            Self::LeftPercent => ("left %", 1),
             Self::HitPercent => ("hits %", 1),
             Self::EstimatePercent => ("estimate %", 1),
             Self::ErrorPoints => ("error in points", 1),
@@ -148,6 +151,7 @@ impl Metric {
             Self::StartMs => ("start ms", 0),
             Self::ExtraMemoryPercent => ("additional memory %", 1),
             Self::RelativeToRedis => ("relative to Redis", 2),
+            Self::RelativeToPlain => ("relative to no", 2),
             Self::RelativeToSet => ("relative to 100 SET", 2),
             Self::RoundTrips => ("round trips", 1),
             Self::Instructions => ("instructions/op", 0),
@@ -260,11 +264,16 @@ impl Case {
     }
 
     /// Replaces that comparison by a column: the median of a metric, divided by that of the row "Redis".
-    pub(crate) fn relative_to_redis(mut self, metric: Metric) -> Self {
-        let redis = self.rows.iter().find(|row| row.server == "Redis");
-        let divisor = redis.expect("Redis is always there").median[&metric];
+    pub(crate) fn relative_to_redis(self, metric: Metric) -> Self {
+        self.relative_to("Redis", metric, Metric::RelativeToRedis)
+    }
+
+    /// The same for any row and column.
+    pub(crate) fn relative_to(mut self, server: &str, metric: Metric, column: Metric) -> Self {
+        let base = self.rows.iter().find(|row| row.server == server);
+        let divisor = base.expect("the part has measured this server").median[&metric];
         for row in &mut self.rows {
-            row.median.insert(Metric::RelativeToRedis, row.median[&metric] / divisor);
+            row.median.insert(column, row.median[&metric] / divisor);
         }
         self.without_ratios()
     }

@@ -208,16 +208,20 @@ impl Launcher {
 
     /// A primary with two replicas of Valkey, and the same of Redis.
     pub(crate) fn replicated_peers(&self) -> anyhow::Result<Vec<System>> {
-        self.programs.peers().map(|peer| self.replicated(peer)).collect()
+        self.programs.peers().map(|peer| self.replicated(peer, NODES)).collect()
     }
 
     /// Only that of Redis.
     pub(crate) fn replicated_redis(&self) -> anyhow::Result<System> {
-        self.replicated(("Redis", &self.programs.redis))
+        self.replicated(("Redis", &self.programs.redis), NODES)
     }
 
-    fn replicated(&self, (name, program): (&str, &Path)) -> anyhow::Result<System> {
-        let nodes = self.ports(NODES)?;
+    pub(crate) fn redis_with_one_replica(&self) -> anyhow::Result<System> {
+        self.replicated(("Redis", &self.programs.redis), 2)
+    }
+
+    fn replicated(&self, (name, program): (&str, &Path), count: usize) -> anyhow::Result<System> {
+        let nodes = self.ports(count)?;
         let replica_flags = redis::replica_flags(nodes[0].listen());
         self.start(name, Kind::Replicated, &nodes, |index, node| {
             redis_command(program, node, if index == 0 { &[] } else { &replica_flags[..] })

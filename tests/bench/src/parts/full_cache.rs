@@ -6,17 +6,17 @@ mod trace;
 use std::thread;
 
 use anyhow::{Context, ensure};
-use scatterhoard_load::{Command, Connection, Load, Session, Workload};
+use scatterhoard_load::{Command, Connection, Load, Session, Topology, Workload};
 use scatterhoard_resp::Value;
 
 use self::replay::{REQUESTS_PER_SECOND, VALUE_BYTES, replay};
 use self::trace::Trace;
-use crate::measure::{Setup, measure_load, print_progress};
+use crate::measure::{Setup, measure_load, next_seed, print_progress};
 use crate::process::{CpuPin, join};
 use crate::report::{Case, Metric, Row, Sample, Section, format_thousands};
 use crate::system::{Kind, System};
 
-const LRU: &str = "allkeys-lru";
+pub(super) const LRU: &str = "allkeys-lru";
 const POLICIES: [&str; 2] = [LRU, "allkeys-adaptive"];
 
 /// Room for about 2,000 entries.
@@ -41,8 +41,7 @@ pub(super) fn run(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
     section.note = format!(
         "One replay each: GET, and SET of {VALUE_BYTES} bytes after a miss, at {REQUESTS_PER_SECOND} requests per \
          second. A row with a lower rate is not comparable. The error is the estimate of the node with 1 × memory, \
-         less the hit ratio of the row. SET: random keys at the memory limit. {}",
-        setup.pins.description()
+         less the hit ratio of the row. "
     );
     let count_max = if setup.divisor == 1 { REQUESTS_COUNT_MAX } else { QUICK_REQUESTS_COUNT_MAX };
     let traces = setup.traces.iter().map(|path| Trace::read(path, count_max));
@@ -145,7 +144,9 @@ fn estimated_percent(metrics: &str, factor: &str) -> Option<f64> {
     Some(100.0 * fraction)
 }
 
-fn evicting_writes(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
+pub(super) fn evicting_writes(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
+    section.note += "SET: random keys at the memory limit. Two databases: 0 and 1, each with half of the connections. ";
+    section.note += setup.pins.description();
     let mut systems = Vec::new();
     for peer in setup.launcher.single_peers(setup.pins.server)? {
         // The name stays, for the comparison with Redis.
@@ -171,11 +172,49 @@ fn evicting_writes(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
             setup.interleave(format!("SET of 4 kB, pipeline {pipeline}"), &systems, measure)?;
         section.cases.push(case.relative_to_redis(Metric::ServerCpuUs));
     }
+    for system in &mut systems {
+        system.database = 1;
+        setup.fill(
+            system,
+            &Workload { keys: WRITTEN_MEMORY_BYTES / 2 / 4096, ..workload.clone() },
+        )?;
+    }
+    for pipeline in [1, 16] {
+        let mut half = Load {
+            workload: workload.clone(),
+            pipeline,
+            clients: load.clients / 2,
+            ..load.clone()
+        };
+        let title = format!("SET of 4 kB in two databases, pipeline {pipeline}");
+        let case = setup.interleave(title, &systems, |system| {
+            half.workload.seed = next_seed();
+            measure_two_databases(system, &half, setup.pins.generator)
+        })?;
+        section.cases.push(case.relative_to_redis(Metric::ServerCpuUs));
+    }
     Ok(())
 }
 
+/// Runs a load in the databases 0 and 1 at the same time.
+fn measure_two_databases(system: &System, load: &Load, pin: CpuPin) -> anyhow::Result<Sample> {
+    let prepare = |database| {
+        let session = Session { database, ..Session::default() };
+        system.prepare(load, Topology::any_key(vec![system.any_key_address()], session))
+    };
+    let (runs, before) = ([prepare(0)?, prepare(1)?], system.usage()?);
+    let [first, second] =
+        thread::scope(|scope| runs.map(|run| scope.spawn(move || pin.run(run))).map(join));
+    let (first, second) = (first?, second?);
+    let cpu = system.usage()?.cpu.checked_sub(before.cpu).context("a server thread has exited")?;
+    Ok(Sample::from([
+        (Metric::RequestsPerSecond, first.requests_per_second + second.requests_per_second),
+        (Metric::ServerCpuUs, cpu.as_secs_f64() * 1e6 / (first.requests + second.requests) as f64),
+    ]))
+}
+
 /// Gives each server of an empty system this much memory for entries, and adds the policy to its name.
-fn limit_memory(system: System, bytes: u64, policy: &str) -> anyhow::Result<System> {
+pub(super) fn limit_memory(system: System, bytes: u64, policy: &str) -> anyhow::Result<System> {
     // The limit of Redis includes the memory of its empty process.
     let empty_bytes =
         if system.kind == Kind::Hoard { 0 } else { info_field(&system, "used_memory")? };
