@@ -50,6 +50,10 @@ resources:
 # `noeviction` if keys must not be evicted. `allkeys-adaptive` has more hits, and needs release 0.1.2 or later.
 maxmemoryPolicy: allkeys-lru
 
+# "no", zstd or dictionary: the compression of strings in memory, from release 0.1.3. `hoard compression --estimate`
+# tells what it would save.
+compression: "no"
+
 persistence:
   # Without volumes, a failure of two pods loses the writes that the third one lacks, and one of all pods loses everything.
   enabled: true

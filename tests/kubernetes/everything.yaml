@@ -12,6 +12,7 @@ cluster:
 standalone: true
 resources: {limits: {memory: 7.5Gi}}
 maxmemoryPolicy: noeviction
+compression: dictionary
 persistence: {mode: always, size: 20G, storageClass: "123"}
 auth: {password: "a: \"b\" #c $(HOARD_NAME) {{ ü }}"}
 users:

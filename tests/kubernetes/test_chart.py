@@ -186,6 +186,22 @@ class ChartTest(unittest.TestCase):
             objects = render(f"--set=resources.limits.memory={memory},persistence.size=2Ti")
             self.assertEqual(self.node_environment(objects)["HOARD_MAXMEMORY"], expected)
 
+    def test_only_a_mode_that_compresses_sets_the_variable(self) -> None:
+        for value, expected in {"zstd": "zstd", "no": None, "false": None, "null": None}.items():
+            variables = self.node_environment(render(f"--set=compression={value}"))
+            self.assertEqual(variables.get("HOARD_COMPRESSION"), expected)
+
+    def test_less_compression_needs_confirmation(self) -> None:
+        chart = shutil.copytree(CHART, self.folder / "chart")
+        modes = [{}, {"HOARD_COMPRESSION": "zstd"}, {"HOARD_COMPRESSION": "dictionary"}]
+        common = {"name": "cache", "kubectl": "kubectl", "unconfirmed": []}
+        checks = [common | {"oldEnv": old, "newEnv": new} for old in modes for new in modes]
+        text = "{{ $all := fromJsonArray `" + json.dumps(checks) + "` }}"
+        text += '{{ range $all }}{{ include "hoard.checkCompression" . }}{{ end }}'
+        (chart / "templates/check.yaml").write_text(text + "kind: Check\nmetadata: {name: it}\nall: {{ toJson $all }}")
+        found = re.findall(r"fall from (\w+ to \w+)", str(find_all(render(chart=chart), "unconfirmed")))
+        self.assertEqual(found, ["zstd to no", "dictionary to no", "dictionary to zstd"])
+
     def test_texts_arrive_unchanged(self) -> None:
         values = yaml.safe_load(EVERYTHING.read_text())
         objects = render(*VALUES["everything"])
@@ -364,6 +380,7 @@ class ChartTest(unittest.TestCase):
             "cluster.dividePlainMulti=no": "dividePlainMulti",
             "maxmemoryPolicy=lru": "maxmemoryPolicy",
             "resources.limits.memory=2gb": "memory",
+            "compression=true": "compression",
             "resources.limits.memory=256Mi": "Set at least 320Mi",
             "resources.limits.memory=8Gi": "Set at least 14Gi",
             "resources.limits.cpu=500m": "resources.requests.cpu (1) is above its limit (500m)",

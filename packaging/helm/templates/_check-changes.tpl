@@ -164,6 +164,7 @@
 {{- if lt (trimSuffix "mb" .newEnv.HOARD_MAXMEMORY | int) (trimSuffix "mb" .oldEnv.HOARD_MAXMEMORY | int) }}
   {{- include "hoard.askToConfirm" (list . (printf "maxmemory would fall from %s to %s. A node with more data evicts keys, or cannot load its replicas. First check the memory in use:\n\n  %s top --once" .oldEnv.HOARD_MAXMEMORY .newEnv.HOARD_MAXMEMORY $hoard)) }}
 {{- end }}
+{{- include "hoard.checkCompression" . }}
 {{- $evicts := dict "noeviction" 0 "volatile" 1 "allkeys" 2 }}
 {{- if gt (splitList "-" $values.maxmemoryPolicy | first | get $evicts) (splitList "-" .oldEnv.HOARD_MAXMEMORY_POLICY | first | get $evicts) }}
   {{- include "hoard.askToConfirm" (list . (printf "With maxmemoryPolicy=%s, a full node evicts keys that %s keeps." $values.maxmemoryPolicy .oldEnv.HOARD_MAXMEMORY_POLICY)) }}
@@ -250,4 +251,13 @@ Keep the present value, or make a backup, and install another release with the n
 
 {{- define "hoard.stepsToWait" -}}
 Pods are being added, removed or replaced. Repeat this command when `{{ .kubectl }} rollout status statefulset/{{ .name }}` has ended, and no pod is terminating.
+{{- end }}
+
+{{- define "hoard.checkCompression" -}}
+{{- $strengths := dict "no" 0 "zstd" 1 "dictionary" 2 }}
+{{- $old := .oldEnv.HOARD_COMPRESSION | default "no" | toString }}
+{{- $new := .newEnv.HOARD_COMPRESSION | default "no" | toString }}
+{{- if lt (get $strengths $new | int) (get $strengths $old | int) }}
+  {{- include "hoard.askToConfirm" (list . (printf "compression would fall from %s to %s, so the same keys need more memory. A node with too little evicts keys, or cannot load its replicas. First compare the plain sizes with maxmemory:\n\n  %s exec %s-0 -- hoard compression" $old $new .kubectl .name)) }}
+{{- end }}
 {{- end }}

@@ -47,6 +47,9 @@
 {{- end }}
 - {name: HOARD_MAXMEMORY, value: "{{ include "hoard.maxmemory" . }}mb"}
 - {name: HOARD_MAXMEMORY_POLICY, value: {{ .Values.maxmemoryPolicy | quote }}}
+{{- if ne (.Values.compression | default "no") "no" }}
+- {name: HOARD_COMPRESSION, value: {{ .Values.compression | quote }}}
+{{- end }}
 {{- if or .Values.users.acl .Values.users.existingSecret }}
 - {name: HOARD_ACL_FILE, value: /etc/hoard-users/users.acl}
 {{- end }}

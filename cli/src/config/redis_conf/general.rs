@@ -17,11 +17,12 @@ const CLIENTS_COUNT_MAX: u64 = 1_000_000;
 pub(super) const DATABASES_COUNT: u64 = 16;
 
 /// Directives whose value a flag takes as it is.
-const FLAGS: [(&str, &str); 10] = [
+const FLAGS: [(&str, &str); 11] = [
     ("activedefrag", "activedefrag"),
     ("availability-zone", "zone"),
     ("cluster-announce-hostname", "advertise-hostname"),
     ("cluster-preferred-endpoint-type", "preferred-endpoint-type"),
+    ("compression", "compression"),
     ("maxmemory-policy", "maxmemory-policy"),
     ("notify-keyspace-events", "notify-keyspace-events"),
     ("requirepass", "requirepass"),

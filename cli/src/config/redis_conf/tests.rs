@@ -207,6 +207,13 @@ fn defragmentation_is_on_unless_the_file_disables_it_and_takes_its_thresholds() 
 }
 
 #[test]
+fn compression_is_a_directive_although_redis_lacks_it() {
+    assert_eq!(config("rdbcompression yes").compression.name(), "no");
+    assert_eq!(config("compression dictionary").compression.name(), "dictionary");
+    assert!(translated("compression yes", &[]).settings.is_err());
+}
+
+#[test]
 fn values_of_redis_8_are_accepted() {
     let text = "maxmemory-policy allkeys-lrm\nmaxmemory-policy volatile-lrm\nnotify-keyspace-events KEocaSTIV\n\
                 slowlog-max-len 1000000\nacllog-max-len 1000000\nuser app +@all -@array";
