@@ -1,6 +1,7 @@
 //! Admin commands: queries and changes over a node's HTTP interface.
 
 pub(crate) mod balancing;
+pub(crate) mod compression;
 mod follow;
 mod hit_ratio;
 pub(crate) mod moves;

@@ -21,7 +21,7 @@ use scatterhoard_node::settings::units;
 use scatterhoard_node::{ClusterVersion, StartError};
 use scatterhoard_transfer::{EXIT_USAGE, print_text, remote};
 
-use crate::admin::{balancing, persistence, queues, replicas, shard, status, top};
+use crate::admin::{balancing, compression, persistence, queues, replicas, shard, status, top};
 use crate::args::{Command, one_line};
 use crate::config::check_config;
 use crate::config::redis_conf::arguments;
@@ -77,6 +77,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Rebalance(args) => balancing::rebalance(&args),
         Command::Recover(args) => admin::recover(&args),
         Command::Queues(args) => queues::run(&args),
+        Command::Compression(args) => compression::run(&args),
         Command::Persistence(args) => persistence::run(&args),
         Command::Check(args) => check::run(&args.dir),
         Command::CheckConfig(args) => check_config::run(*args),

@@ -5,6 +5,7 @@ mod availability;
 pub(crate) mod backup;
 mod balance;
 pub(crate) mod cluster_view;
+mod compression;
 pub(crate) mod context;
 mod database_usage;
 pub(crate) mod events;

@@ -71,7 +71,7 @@ describe("the web page", () => {
     }).finally(() => stored.run("down"));
   });
 
-  it("draws the estimated hit ratios of a full cache", async () => {
+  it("draws the estimated hit ratios of a full cache, and the gain of compression", async () => {
     await mkdir(`${OUT}/full`);
     const full = await Cluster.start(`${OUT}/full`);
     await withPage(browser, full.url(1), async (page) => {
@@ -91,6 +91,9 @@ describe("the web page", () => {
       const label = await page.getAttribute("#estimate svg", "aria-label");
       const [half, now, twice] = label.match(/[\d.]+(?= %)/g).map(Number);
       assert.ok(half < now && now < twice, label);
+      assert.ok(await page.isHidden("#compression"));
+      for (const send of nodes) send("CONFIG", "SET", "compression", "zstd");
+      await shows(page, "#compression", /zstd\s*idle/);
       await checkAppearance(page, "estimate");
     }).finally(() => full.run("down"));
   });

@@ -11,7 +11,7 @@ use scatterhoard_api::{
 };
 
 use crate::admin;
-use crate::admin::{balancing, hit_ratio, moves, persistence, replicas};
+use crate::admin::{balancing, compression, hit_ratio, moves, persistence, replicas};
 use crate::args::StatusArgs;
 use crate::output::numbers::{format_bytes, format_share};
 use crate::output::terminal;
@@ -45,6 +45,9 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
         let response = admin::get(&client.for_member(http)?, "/api/status").ok()?;
         parse(&response.text).ok()
     });
+    if overview.cluster.members.iter().any(|it| it.compression.is_some()) {
+        overview.compression = compression::summary(client).ok();
+    }
     print_text(&overview.render());
     Ok(ExitCode::SUCCESS)
 }
@@ -57,7 +60,7 @@ fn parse(response: &str) -> anyhow::Result<Overview> {
     };
     cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
     let hit_ratios = cluster.hit_ratio_estimate.take().into_iter().collect();
-    Ok(Overview { id, name, cluster, data_folders, hit_ratios })
+    Ok(Overview { id, name, cluster, data_folders, compression: None, hit_ratios })
 }
 
 fn describe_usage(usage: &DatabaseUsage) -> String {
@@ -85,6 +88,8 @@ struct Overview {
     name: String,
     cluster: ClusterStatus,
     data_folders: Vec<DataFolder>,
+    /// The line about it, if a member uses it.
+    compression: Option<String>,
     /// Of this node and the other leaders.
     hit_ratios: Vec<HitRatioEstimate>,
 }
@@ -150,6 +155,7 @@ impl Overview {
         page.extend(self.cluster.replication.as_ref().map(replicas::describe));
         page.extend(self.cluster.persistence.as_ref().map(persistence::describe));
         page.extend(self.cluster.database_usage.iter().map(describe_usage));
+        page.extend(self.compression.as_deref());
         page.extend(hit_ratio::describe(&self.hit_ratios));
         page.push('\n');
         page += &self.render_members();

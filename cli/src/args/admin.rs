@@ -44,6 +44,16 @@ pub(crate) struct StatusArgs {
 }
 
 #[derive(Args)]
+pub(crate) struct CompressionArgs {
+    /// Estimate the memory of all keys in each mode, from a sample of the contacted node
+    #[arg(long)]
+    pub(crate) estimate: bool,
+
+    #[command(flatten)]
+    pub(crate) admin: AdminArgs,
+}
+
+#[derive(Args)]
 pub(crate) struct TopArgs {
     #[command(flatten)]
     pub(crate) admin: AdminArgs,

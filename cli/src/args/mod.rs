@@ -23,8 +23,9 @@ mod values;
 use clap::{Parser, Subcommand};
 
 pub(crate) use self::admin::{
-    AdminArgs, CheckArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, PartitionsArgs, PersistenceArgs,
-    ReadyArgs, RebalanceArgs, RecoverArgs, ReplicasArgs, ShardArgs, StatusArgs, TopArgs,
+    AdminArgs, CheckArgs, CompressionArgs, DrainArgs, HttpAddr, LeaveArgs, Pane, PartitionsArgs,
+    PersistenceArgs, ReadyArgs, RebalanceArgs, RecoverArgs, ReplicasArgs, ShardArgs, StatusArgs,
+    TopArgs,
 };
 pub(crate) use self::backup::{BackupArgs, RestoreArgs};
 pub(crate) use self::bench::{BenchArgs, BenchCommand};
@@ -165,6 +166,12 @@ pub(crate) enum Command {
     /// All members need a --data-dir. The cluster serves clients during a change. Waits until the promise of the mode
     /// holds, and exits with 1 if it does not within --wait.
     Persistence(PersistenceArgs),
+    /// Show the memory that compression saves on each member, or estimate what it would save
+    ///
+    /// Changes nothing. Each node has its own mode: --compression of `hoard node`, or CONFIG SET compression.
+    ///
+    /// For --estimate, a restricted user needs `%R~* +hoard.topkeys`.
+    Compression(CompressionArgs),
     /// Verify a data folder or a backup, without starting a node
     ///
     /// Reads all files and compares their checksums. Changes nothing. Exits with 1 if a file is damaged or missing.

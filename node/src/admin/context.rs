@@ -51,6 +51,8 @@ pub(crate) struct AdminContext {
     pub(super) backup_permits: Arc<Semaphore>,
     /// Held while a preview is computed.
     pub(super) preview_turn: Arc<Mutex<()>>,
+    /// Held while the gain of compression is estimated.
+    pub(super) estimate_turn: Arc<Mutex<()>>,
     /// Held while the ring is computed.
     pub(super) ring_turn: Arc<Mutex<()>>,
     pub(crate) client_registry: Arc<dyn ClientRegistry>,
@@ -146,6 +148,7 @@ impl AdminContext {
             value_permits: Arc::new(Semaphore::new(VALUES_COUNT_MAX)),
             backup_permits: Arc::new(Semaphore::new(super::backup::FILES_COUNT_MAX)),
             preview_turn: Arc::default(),
+            estimate_turn: Arc::default(),
             ring_turn: Arc::default(),
             client_registry,
         }

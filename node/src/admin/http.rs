@@ -38,6 +38,7 @@ use access::{Caller, Denied};
 use limits::Limits;
 use permissions::Permissions;
 
+use crate::admin::compression;
 use crate::admin::context::{AdminContext, CommandExecutor};
 use crate::admin::inspect;
 use crate::admin::metrics;
@@ -234,6 +235,7 @@ async fn handle_request(
         },
         Operation::Key => keys::inspect(commands, query).await,
         Operation::TopKeys => keys::top_keys(commands, query).await,
+        Operation::CompressionEstimate => estimate_response(core).await,
         Operation::Queues => keys::queues(commands).await,
         Operation::Value => keys::value(core, commands, query).await,
         Operation::SetValue => keys::set_value(core, commands, query, body).await,
@@ -255,9 +257,16 @@ async fn handle_request(
 
 /// Returns true for the operations that use keys or change the cluster. An import may itself wait for a bootstrap.
 fn waits_for_import(operation: Operation, method: &hyper::Method) -> bool {
-    use Operation::{Backup, Bootstrap, Key, Queues, TopKeys, Value};
-    matches!(operation, Backup | Key | Queues | TopKeys | Value)
+    use Operation::{Backup, Bootstrap, CompressionEstimate, Key, Queues, TopKeys, Value};
+    matches!(operation, Backup | CompressionEstimate | Key | Queues | TopKeys | Value)
         || !method.is_safe() && operation != Bootstrap
+}
+
+async fn estimate_response(core: &Arc<AdminContext>) -> Response<Body> {
+    match compression::estimate(core).await {
+        Some(estimate) => json_response(&estimate),
+        None => text_response(StatusCode::SERVICE_UNAVAILABLE, "not a member yet\n".to_owned()),
+    }
 }
 
 async fn history_response(core: &Arc<AdminContext>, query: &str) -> Response<Body> {

@@ -10,11 +10,13 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use scatterhoard_api::compression_ratio;
 use scatterhoard_ring::Database;
 use scatterhoard_script::REDIS_VERSION;
 use tokio::time::Instant;
 
 use crate::admin::cluster_view::hex_of;
+use crate::admin::compression;
 use crate::admin::context::AdminContext;
 use crate::admin::partitioning::visible_generation;
 use crate::admin::roles::{self, Address, Masters, Role};
@@ -267,6 +269,7 @@ fn memory(core: &AdminContext, viewer: Viewer, lines: &mut Lines) {
     lines.put("mem_aof_buffer", memory.queued_bytes);
     lines.put("mem_allocator", "jemalloc");
     defrag::put_memory(core, &memory, lines);
+    put_compression(core, lines);
     if let Some((partition, bytes)) = largest_partition(core) {
         lines.put("mem_largest_partition", partition.id);
         lines.put("mem_largest_partition_bytes", bytes);
@@ -278,6 +281,17 @@ fn memory(core: &AdminContext, viewer: Viewer, lines: &mut Lines) {
     lines.put("mem_near_copies", memory.near_bytes);
     lines.put("mem_not_freed_yet", memory.garbage_bytes);
     lines.put("lazyfree_pending_objects", 0);
+}
+
+fn put_compression(core: &AdminContext, lines: &mut Lines) {
+    let status = compression::status(core);
+    let ratio = compression_ratio(status.plain_bytes, status.stored_bytes());
+    lines.put("compression_mode", status.mode);
+    lines.put("compression_plain_bytes", status.plain_bytes);
+    lines.put("compression_saved_bytes", status.saved_bytes);
+    lines.put("compression_ratio", format_args!("{ratio:.2}"));
+    lines.put("compression_dictionaries", status.dictionaries);
+    lines.put("compression_running", u8::from(status.running));
 }
 
 fn stats(core: &AdminContext, _: Viewer, lines: &mut Lines) {

@@ -12,6 +12,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use crate::admin::compression;
 use crate::admin::context::AdminContext;
 use crate::admin::database_usage;
 use crate::admin::hit_ratio;
@@ -161,6 +162,7 @@ fn statistics(core: &AdminContext) -> Statistics {
         replica_keys: memory.keys_count,
         data_bytes: memory.data_bytes,
         data_bytes_max: core.shared.settings.maxmemory(),
+        compression: Some(compression::status(core)),
         resident_bytes: memory.resident_bytes,
         operations: stats.commands_count(),
         operations_per_second: stats.rates().commands,

@@ -16,6 +16,7 @@ use scatterhoard_ring::ClusterMap;
 use tokio::time::Instant;
 
 use crate::admin::balance;
+use crate::admin::compression;
 use crate::admin::context::AdminContext;
 use crate::admin::hit_ratio;
 use crate::admin::partitioning;
@@ -78,6 +79,7 @@ pub(crate) fn text(core: &AdminContext) -> String {
         core.partitions.replicas.failed().len(),
     );
     memory(&mut page, core);
+    compression_gain(&mut page, core);
     defragmentation(&mut page, core);
     estimated_hit_ratio(&mut page, core);
     disk::write(&mut page, core);
@@ -385,6 +387,28 @@ fn memory(page: &mut MetricsPage, core: &AdminContext) {
         "hoard_pending_max_bytes",
         "Value of pending-max: above it, pending writes are rejected.",
         core.shared.settings.pending_max(),
+    );
+}
+
+fn compression_gain(page: &mut MetricsPage, core: &AdminContext) {
+    let status = compression::status(core);
+    page.family("hoard_compression_mode", "gauge", "1 for the mode of compression of this node.");
+    page.labelled("hoard_compression_mode", &[("mode", &status.mode)], 1);
+    page.gauge(
+        "hoard_compression_plain_bytes",
+        "Bytes that the keys and values on this node would take without compression.",
+        status.plain_bytes,
+    );
+    page.gauge(
+        "hoard_compression_saved_bytes",
+        "Bytes that compression saves on this node.",
+        status.saved_bytes,
+    );
+    page.gauge("hoard_compression_dictionaries", "Dictionaries in memory.", status.dictionaries);
+    page.gauge(
+        "hoard_compression_running",
+        "1 while strings wait for compression.",
+        u8::from(status.running),
     );
 }
 

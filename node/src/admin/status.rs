@@ -19,6 +19,7 @@ use self::completeness::leaving_members;
 pub(crate) use self::completeness::{has_quorum, not_ready, too_few_members};
 use crate::admin::availability::Availability;
 use crate::admin::balance;
+use crate::admin::compression;
 use crate::admin::context::AdminContext;
 use crate::admin::database_usage;
 use crate::admin::hit_ratio;
@@ -265,6 +266,10 @@ fn members(
             peer: member.endpoints.peer.to_string(),
             memory_used_bytes: view.alive.get(&member.node).map(|it| it.meta.memory.used_bytes),
             memory_limit_bytes: view.alive.get(&member.node).map(|it| it.meta.memory.limit_bytes),
+            compression: view
+                .alive
+                .get(&member.node)
+                .and_then(|it| compression::advertised_mode(it.meta.memory)),
             leads: leaders.values().filter(|&&node| node == member.node).count(),
             replicas: map.replicas_on(member.node).filter(is_partition).count(),
             weight: Some(partitioning::factor(member.weight())),

@@ -12,6 +12,7 @@
 
 pub(crate) mod codec;
 pub(crate) mod compressor;
+pub(crate) mod estimate;
 mod queue;
 pub(crate) mod reads;
 pub(crate) mod schedule;

@@ -28,6 +28,7 @@ pub use collection::multi_key::MultiKeyWrite;
 pub use collection::op::{CollectionRead, CollectionWrite, ElementScan, End, Presence, Sample};
 pub use collection::sort::{KeyPattern, Sort, SortBy, SortOutput, SortPhase, SortedList};
 pub use compression::compressor::{Compression, Compressor, ForcedCompression};
+pub use compression::estimate::{CompressionSample, CompressionSavings};
 pub use compression::reads::EXPANSION_COST;
 pub use compression::training::Review;
 pub use log::entry::{

@@ -8,6 +8,7 @@
 
 mod backup;
 mod balancing;
+mod compression;
 mod database_settings;
 mod hit_ratio;
 mod keys;
@@ -23,6 +24,7 @@ pub use balancing::{
     Change, Eviction, MemberPreview, Partitioning, Preview, Reshape, Ring, RingMember,
     RingPartition, Step, StepKind, Transfer,
 };
+pub use compression::{CompressionEstimate, CompressionStatus, compression_ratio};
 pub use database_settings::DatabaseSettings;
 pub use hit_ratio::{HitRatioEstimate, HitRatioPoint};
 pub use keys::{

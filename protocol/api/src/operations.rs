@@ -51,6 +51,9 @@ pub enum Operation {
     Key,
     /// The largest and the most used keys. Examines all keys, which takes about 0.1 µs of processor time per key.
     TopKeys,
+    /// The memory that each mode of compression would save, from a sample of the keys on this node. Changes nothing. Takes
+    /// about a second; concurrent requests wait for each other.
+    CompressionEstimate,
     /// Queues of pending writes to databases.
     Queues,
     /// The value of a key.
@@ -181,7 +184,7 @@ impl Parameter {
 }
 
 /// Method and path of each operation.
-pub(crate) const OPERATIONS: [(Method, &str, Operation); 36] = [
+pub(crate) const OPERATIONS: [(Method, &str, Operation); 37] = [
     (Method::GET, "/", Operation::Page),
     (Method::GET, "/api/openapi.json", Operation::Document),
     (Method::GET, "/health", Operation::Health),
@@ -202,6 +205,7 @@ pub(crate) const OPERATIONS: [(Method, &str, Operation); 36] = [
     (Method::POST, "/api/upgrade", Operation::Upgrade),
     (Method::GET, "/api/key", Operation::Key),
     (Method::GET, "/api/top-keys", Operation::TopKeys),
+    (Method::GET, "/api/compression-estimate", Operation::CompressionEstimate),
     (Method::GET, "/api/queues", Operation::Queues),
     (Method::GET, "/api/value", Operation::Value),
     (Method::PUT, "/api/value", Operation::SetValue),
@@ -274,6 +278,7 @@ impl Operation {
             | Self::SlowCommands
             | Self::Clients
             | Self::LostGroups
+            | Self::CompressionEstimate
             | Self::Queues
             | Self::Leave
             | Self::Bootstrap
@@ -300,6 +305,7 @@ impl Operation {
             | Self::Clients
             | Self::Key
             | Self::TopKeys
+            | Self::CompressionEstimate
             | Self::Queues
             | Self::Backup
             | Self::Value => true,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{HitRatioEstimate, Status};
+use crate::{CompressionStatus, HitRatioEstimate, Status};
 
 /// One entry per member.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -57,6 +57,10 @@ pub struct Statistics {
     pub data_bytes: u64,
     /// `maxmemory`; 0: no limit.
     pub data_bytes_max: u64,
+    /// Missing in release 0.1.2 and earlier ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "CompressionStatus"))]
+    pub compression: Option<CompressionStatus>,
     /// Memory of the process.
     pub resident_bytes: u64,
     /// Number of commands.

@@ -268,6 +268,10 @@ pub struct Member {
     pub memory_used_bytes: Option<u64>,
     /// 0: no limit.
     pub memory_limit_bytes: Option<u64>,
+    /// Its mode, if it compresses or still has compressed values. `/api/statistics` has the gain.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "String"))]
+    pub compression: Option<String>,
     /// Partitions that it leads.
     pub leads: usize,
     /// Partitions of which it has a replica.

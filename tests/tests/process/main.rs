@@ -21,6 +21,7 @@ mod client_library;
 #[cfg(feature = "full")]
 mod clients;
 #[cfg(feature = "full")]
+mod compression_gain;
 mod defrag;
 #[cfg(feature = "full")]
 mod deprecated;

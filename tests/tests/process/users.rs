@@ -101,6 +101,7 @@ fn http_requests_have_the_permissions_of_their_user() {
         ("DELETE /api/value?key=other", [403, 403, 403]),
         ("POST /api/invalidate?tag=t", [403, 403, 200]),
         ("GET /api/top-keys", [403, 403, 200]),
+        ("GET /api/compression-estimate", [403, 403, 200]),
         ("GET /api/slow-commands", [403, 200, 200]),
         ("GET /api/clients", [403, 200, 200]),
         ("POST /api/release-leaderships?minutes=0", [403, 202, 202]),

@@ -89,6 +89,7 @@ pub(super) async fn check<B>(
     let credentials = credentials(request.headers());
     // Commands would wait for the first map, which may have another default user.
     let needs_map = operation.is_some_and(has_commands)
+        || operation == Some(Operation::CompressionEstimate)
         || credentials.as_ref().is_some_and(|it| it.0 != DEFAULT_USER);
     if needs_map && !core.shared.users.wait_until_known().await {
         return Err(Denied::UsersUnknown);

@@ -44,6 +44,8 @@ impl Permissions<'_> {
             _ if has_commands(operation) => Ok(()),
             Operation::SlowCommands => self.check_enabled_command(&[b"SLOWLOG", b"GET"]),
             Operation::Clients => self.check_enabled_command(&[b"CLIENT", b"LIST"]),
+            // It reads any keys, and its result depends on their values.
+            Operation::CompressionEstimate => self.check_enabled_command(&[b"HOARD.TOPKEYS"]),
             // It has all keys, and the hashes of all passwords.
             Operation::Backup => {
                 self.check(User::check_admin)?;

@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 
 use super::{reference, schema_of};
 use crate::{
-    BackupPlan, Client, DatabaseSettings, Events, Invalidation, Key, MemberReport, Operation,
-    Preview, Queues, Ring, Sample, Scaling, SlowCommand, Statistics, Status, TopKeys,
+    BackupPlan, Client, CompressionEstimate, DatabaseSettings, Events, Invalidation, Key,
+    MemberReport, Operation, Preview, Queues, Ring, Sample, Scaling, SlowCommand, Statistics,
+    Status, TopKeys,
 };
 
 type Reports<T> = Vec<MemberReport<T>>;
@@ -201,6 +202,10 @@ fn table(operation: Operation) -> &'static [(u16, Response)] {
             (200, Json("The keys.", schema_of::<TopKeys>)),
             (400, Text("`count` is invalid.")),
             (503, Text("A partition has no leader at the moment.")),
+        ],
+        Operation::CompressionEstimate => &[
+            (200, Json("The estimate.", schema_of::<CompressionEstimate>)),
+            (503, Text("The node is not a member yet.")),
         ],
         Operation::Queues => &[
             (200, Json("By name. Ages are in milliseconds.", schema_of::<Queues>)),
