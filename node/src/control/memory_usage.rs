@@ -118,7 +118,7 @@ mod tests {
             tracking_bytes: 15,
             near_bytes: 5,
             resident_bytes: 600,
-            keys_count: 1,
+            ..MemoryUsage::default()
         };
         assert_eq!(memory.fragmentation(), 1.5);
     }

@@ -100,6 +100,7 @@ impl PartitionContext {
     /// Passes the settings that `CONFIG SET` changes to the compressor, the Raft groups and their files.
     pub(crate) fn apply_settings(&self) {
         self.compressor.set_mode(self.shared.settings.compression());
+        self.compressor.set_strict_limit(self.shared.settings.policy() == Policy::NoEviction);
         self.settings_changed.notify_waiters();
         self.groups.set_transfer_rate(self.shared.settings.transfer_rate());
         if let Some(storage) = &self.shared.storage {

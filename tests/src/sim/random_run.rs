@@ -428,6 +428,7 @@ impl RandomRun {
         let mut counts = cluster.counts();
         for node in 1..=cluster.nodes_count() {
             counts.add_many("allocations moved", cluster.metric(node, "hoard_defrag_moved_total"));
+            counts.add_many("dictionaries", cluster.metric(node, "hoard_compression_dictionaries"));
             counts.add_many("near hits", cluster.metric(node, "hoard_near_hits_total"));
         }
         counts.merge(&self.plan.settings);

@@ -105,11 +105,11 @@ fn a_pipeline_that_expands_values_meets_the_memory_limit() {
         assert_eq!(cluster.send_command_per_key(&connection, 0..500, copy), vec!["1"; 500]);
         // Too much for the event loop, alone and among many keys.
         for missing_count in [0, 17_000] {
-            let keys = String::from_iter((0..20).map(|key| format!(" k{key}")))
+            let keys = String::from_iter((0..40).map(|key| format!(" k{key}")))
                 + &" m".repeat(missing_count);
             assert_eq!(
                 cluster.send_command(&connection, &format!("MGET{keys}")).matches(&value).count(),
-                20
+                40
             );
         }
         let sorted = cluster.send_command(&connection, "RPUSH l 98 99\nSORT l GET k*");

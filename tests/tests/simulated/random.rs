@@ -111,6 +111,7 @@ const PLANNED: &[&str] = &[
     "leadership transfers",
     "nodes that became slow",
     "allocations moved",
+    "dictionaries",
     "keys evicted",
     "memory limits that changed",
     "runs with writes refused by the memory limit",

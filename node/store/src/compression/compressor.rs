@@ -60,6 +60,7 @@ pub struct ForcedCompression {
 pub struct Compressor {
     state: Mutex<State>,
     is_on: AtomicBool,
+    is_limit_strict: AtomicBool,
     /// Increases when values may shrink further.
     epoch: AtomicU64,
     /// Values that were not compressed since the last success, by the logarithm of their length.
@@ -89,12 +90,20 @@ impl Compressor {
         let mut state = self.lock();
         if std::mem::replace(&mut state.mode, mode) != mode {
             state.trainer = (mode == Compression::Dictionary).then(Trainer::default);
-            if mode == Compression::Zstd {
-                state.codec = Arc::default();
-            }
+            state.codec = Arc::default();
             self.is_on.store(mode != Compression::No, Ordering::Relaxed);
             self.begin_epoch();
         }
+    }
+
+    /// Tells whether the node evicts nothing. New strings then count in full even before the first dictionary: if that did not
+    /// shrink them, the node would stay above its limit.
+    pub fn set_strict_limit(&self, is_strict: bool) {
+        self.is_limit_strict.store(is_strict, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_limit_strict(&self) -> bool {
+        self.is_limit_strict.load(Ordering::Relaxed)
     }
 
     /// Number of dictionaries in memory.
@@ -194,7 +203,7 @@ impl Compressor {
         item.frame().is_some_and(|it| !std::ptr::eq(it.codec(), &*self.lock().codec))
     }
 
-    /// Returns a better form of a string. A plain one becomes a sample.
+    /// Returns a better form of a string.
     pub(super) fn shrink(&self, item: &Item) -> Option<Item> {
         let compressed = self.compress(item);
         if let Some(frame) = item.frame() {
@@ -234,10 +243,12 @@ impl Compressor {
             .filter(is_worthwhile)
     }
 
-    /// Returns the form of a string with the current codec. A plain one becomes a sample.
+    /// Returns the form of a string with the current codec. It becomes a sample if it is plain, or no training has happened.
     pub(super) fn compress(&self, item: &Item) -> Item {
         let (value, mut state) = (item.value(), self.lock());
-        if let Some(trainer) = state.trainer.as_mut().filter(|_| item.frame().is_none()) {
+        if let Some(trainer) =
+            state.trainer.as_mut().filter(|it| item.frame().is_none() || it.is_untrained())
+        {
             trainer
                 .add_sample(&value, if self.is_probe(item) { PROBE_INTERVAL as usize } else { 1 });
         }

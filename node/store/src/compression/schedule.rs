@@ -98,7 +98,7 @@ impl Store {
         self.compression.as_ref().is_some_and(|it| {
             it.written.bytes() + it.provisional_bytes > 0
                 || it.pass.is_some()
-                || it.pass_epoch != Some(it.compressor.epoch())
+                || it.pass_epoch.is_none_or(|epoch| !it.compressor.is_settled_in(epoch))
         })
     }
 
@@ -283,13 +283,18 @@ impl Schedule {
         if let Some((at, entry)) =
             self.written.pop(self.now_ms).and_then(|key| find_candidate(store, key))
         {
+            let is_provisional =
+                self.compressor.is_untrained() && !self.compressor.is_limit_strict();
             self.shrink(store, at, entry);
+            if is_provisional {
+                self.provisional_bytes += store.slots[at].item(entry).bytes();
+            }
         }
         true
     }
 
     fn shrink(&mut self, store: &mut Store, at: usize, entry: EntryRef) {
-        let (item, is_untrained) = (store.slots[at].item(entry), self.compressor.is_untrained());
+        let item = store.slots[at].item(entry);
         self.spend(item.value_len());
         if let Some(smaller) = self.compressor.shrink(item) {
             if item.is_compressed() {
@@ -299,8 +304,7 @@ impl Schedule {
             }
             store.update_slot(at, |table| table.change_form(entry, smaller));
         }
-        if is_untrained {
-            self.provisional_bytes += store.slots[at].item(entry).bytes();
+        if self.compressor.is_untrained() {
             self.compressor.request_review();
         }
     }

@@ -113,6 +113,32 @@ fn a_dictionary_is_trained_for_existing_values_and_again_when_they_change() {
 }
 
 #[test]
+fn compressed_values_train_a_dictionary_that_ends_with_them_and_the_mode() {
+    let (mut p, mut node) = start(Compression::Zstd);
+    node.fill(&mut p, 0..1000, |it| record(1)(it).repeat(3));
+    let bytes = p.store.bytes();
+    node.compressor.set_mode(Compression::Dictionary);
+    node.run(&mut p.store, 1000);
+    assert!(p.store.bytes() < bytes / 2);
+    node.compressor.set_mode(Compression::No);
+    node.fill(&mut p, 0..1000, record(1));
+    assert_eq!(node.compressor.dictionaries_count(), 0);
+}
+
+#[test]
+fn a_node_that_evicts_nothing_does_not_rely_on_its_first_dictionary() {
+    for is_strict in [false, true] {
+        let (mut p, node) = start(Compression::Dictionary);
+        node.compressor.set_strict_limit(is_strict);
+        for number in 0..1000 {
+            p.set(&key(number), &noise(number, 900));
+            p.store.catch_up_compression();
+        }
+        assert_eq!(p.store.uncounted_bytes() < p.store.bytes() / 10, is_strict);
+    }
+}
+
+#[test]
 fn dictionaries_are_bounded_and_outlive_the_copies_of_their_values() {
     let mut p = Partition::of(slots_around(b"t"));
     let forced = Some(ForcedCompression { one_in: 1, seed: 0 });
@@ -206,9 +232,9 @@ fn short_writes_cause_no_long_expansion() {
         position = p.store.snapshot_piece(position, &mut Vec::new()).expect("more follow");
     }
     assert!(!p.store.needs_compression_pause());
-    (0..800).for_each(|it| {
-        drop(p.write(Write::GetExpire { key: &key(it), expiry: Expiry::After(9000) }))
-    });
+    for number in 0..800 {
+        p.write(Write::GetExpire { key: &key(number), expiry: Expiry::After(9000) });
+    }
     assert!(p.store.needs_compression_pause() && !p.store.needs_compression_pause());
     let mut piece = Vec::new();
     p.store.snapshot_piece(position, &mut piece);
