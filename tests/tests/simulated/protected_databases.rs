@@ -32,7 +32,8 @@ fn full_cluster(nodes_count: usize, policy: Policy, seed: u64) -> (Cluster, [Con
 }
 
 fn restart_with_flag(cluster: &mut Cluster, node: usize) {
-    cluster.restart_with(node, |config| config.noeviction_databases = "1".parse().unwrap());
+    cluster
+        .restart_with(node, |config| config.noeviction_databases = "1".parse().expect("a number"));
 }
 
 #[test]

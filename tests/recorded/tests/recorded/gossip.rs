@@ -37,7 +37,12 @@ fn meta(node: u8) -> NodeMeta {
             hint(GroupId::Controller, 3),
             hint(GroupId::Partition(PartitionId::new(31)), 300),
         ],
-        memory: MemoryAdvert { used_bytes: 1000, limit_bytes: 1 << 30, evicts: node == 1 },
+        memory: MemoryAdvert {
+            used_bytes: 1000,
+            limit_bytes: 1 << 30,
+            evicts: node == 1,
+            ..MemoryAdvert::default()
+        },
         state: if node == 1 { MemberState::Active } else { MemberState::Leaving },
         slow_since_ms: (node == 2).then_some(1_800_000_000_000),
         has_failed_disk: false,

@@ -21,7 +21,7 @@ fn multi(commands: &str) -> String {
 }
 
 fn last(replies: &str) -> String {
-    codes(replies).pop().unwrap().to_owned()
+    codes(replies).pop().expect("there is one").to_owned()
 }
 
 fn exec(cluster: &mut Cluster, node: usize, commands: &str) -> String {
