@@ -11,10 +11,10 @@ use scatterhoard_resp::{
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     Bounds, CollectionRead, Compression, Compressor, Cursor, End, EvictionSlice, ForcedCompression,
-    HashRead, LeaseToken, ListRead, LogEntry, LoggedStep, LookupMode, Policy, Read, Reply,
-    Selection, SetRead, SnapshotInstall, SortedSetRead, Step, Store, StreamRead, TtlForm,
-    UnixMillis, Usage, Write, encode_flush, encode_header, encode_invalidate_prefix,
-    encode_invalidate_tag, encode_step,
+    HashRead, LeaseToken, ListRead, LogEntry, LoggedStep, LookupMode, MultiKeyRead, OpError,
+    Policy, Read, Reply, Selection, SetRead, SnapshotInstall, SortedSetRead, Step, Store,
+    StreamRead, TtlForm, UnixMillis, Usage, Write, encode_flush, encode_header,
+    encode_invalidate_prefix, encode_invalidate_tag, encode_step,
 };
 
 use crate::{
@@ -138,8 +138,10 @@ impl Partition {
             assert!(keys_of_read(read).all(|key| Slot::for_key(key) == slot && keys.contains(key)));
             let [reply, other] =
                 [&self.leader, &self.compressed].map(|it| it.read(folded(slot), read, self.now));
+            let needs_copies =
+                read.sort_with_patterns().is_some() && other == Reply::Error(OpError::Interrupted);
             // The checks use only the keys of the leader.
-            if !matches!(read, Read::IdleTime { .. } | Read::Frequency { .. }) {
+            if !needs_copies && !matches!(read, Read::IdleTime { .. } | Read::Frequency { .. }) {
                 assert_eq!(reply, other, "read of compressed strings");
             }
             reply.into_owned()
@@ -155,6 +157,10 @@ impl Partition {
     }
 
     fn write(&mut self, write: Write<'_>) {
+        // A leader logs only the result of such a sort.
+        if let Some(sort) = write.sort_with_patterns() {
+            return self.read(Read::MultiKey(MultiKeyRead::Sort(Box::new(sort.clone()))));
+        }
         let keys: BTreeSet<_> = keys_of_write(&write).map(<[u8]>::to_vec).collect();
         let reply = match split_write(write) {
             Err(CrossSlot) => return,
