@@ -116,7 +116,9 @@ impl Layer {
         let mut settings = NodeSettings::default();
         for flag in FLAGS.iter() {
             let name = flag.spec.name;
-            for value in self.0.get(name).into_iter().flatten() {
+            let values = self.0.get(name);
+            let joined = values.filter(|_| is_list(flag)).map(|it| vec![it.join(OsStr::new(","))]);
+            for value in joined.as_ref().or(values).into_iter().flatten() {
                 flag.set(&mut settings, value).map_err(|error| format!("--{name}: {error}"))?;
             }
         }
@@ -161,12 +163,18 @@ fn arg(flag: &'static NodeFlag) -> Arg {
         .action(ArgAction::Set)
         .value_parser(move |text: &str| flag.check_syntax(text));
     match flag.target {
+        _ if is_list(flag) => arg.action(ArgAction::Append),
         Target::Declared(setting) => arg.hide_env_values(setting.kind() == TextKind::Secret),
         Target::Value(_) => arg,
         Target::Switch(_) => arg.num_args(0..=1).default_missing_value("yes"),
         Target::List(_) => arg.action(ArgAction::Append).value_delimiter(','),
         Target::Path(_) => arg.value_parser(value_parser!(PathBuf)),
     }
+}
+
+/// Returns true for a setting that parses all its elements at once. A repeated flag adds elements, and a file may have an array.
+fn is_list(flag: &NodeFlag) -> bool {
+    matches!(flag.target, Target::Declared(_)) && flag.spec.value == "LIST"
 }
 
 impl FromArgMatches for Layer {
@@ -220,6 +228,17 @@ impl<'de> DeserializeSeed<'de> for Key {
 
     fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<Vec<OsString>, D::Error> {
         let texts = match self.0.target {
+            _ if is_list(self.0) => {
+                let elements = match toml::Value::deserialize(value)? {
+                    toml::Value::Array(all) => all,
+                    one => vec![one],
+                };
+                elements
+                    .into_iter()
+                    .map(written)
+                    .collect::<Result<_, _>>()
+                    .map_err(de::Error::custom)?
+            }
             // The error of serde would repeat a password of digits.
             Target::Declared(setting) if setting.kind() == TextKind::Secret => {
                 let unquoted = |_| de::Error::custom("expected a string, in quotes");

@@ -56,6 +56,20 @@ fn refused(flags: &str, file: Option<&str>) -> (String, bool) {
 }
 
 #[test]
+fn protected_databases_add_up_in_repeated_flags_and_arrays() {
+    for (flags, file, expected) in [
+        ("--noeviction-databases 0 --noeviction-databases 2-3", None, "0,2,3"),
+        ("", Some(r#"noeviction-databases = [0, "2"]"#), "0,2"),
+        ("", Some("noeviction-databases = 4"), "4"),
+        ("", Some("noeviction-databases = []"), ""),
+    ] {
+        let databases = settings(flags, file).unwrap().config.noeviction_databases;
+        assert_eq!(databases.to_string(), expected);
+    }
+    assert!(refused("", Some("noeviction-databases = [16]")).0.contains("from 0 to 15"));
+}
+
+#[test]
 fn without_settings_the_defaults_hold() {
     let settings = settings("", None).unwrap();
     assert_eq!(format!("{:?}", settings.config), format!("{:?}", Config::default()));
