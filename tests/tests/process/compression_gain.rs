@@ -122,3 +122,20 @@ fn an_estimate_includes_the_keys_of_other_nodes_or_names_them() {
     cluster.kill(1);
     check(&cluster, "compression", "does not respond");
 }
+
+#[test]
+fn a_restore_waits_for_compression_before_it_fails_or_succeeds() {
+    let source = Cluster::new(1);
+    fill(&source, 6000, mixed_value);
+    let backup = source.dir().join("backup").display().to_string();
+    output(&source, 0, &format!("backup {backup}"));
+    let restore = |limit, policy| {
+        let flags =
+            ["--compression", "dictionary", "--maxmemory", limit, "--maxmemory-policy", policy];
+        let target = Cluster::with_flags(1, &flags);
+        run(hoard_path(), ["restore", &backup, "--http", &target.ports(0).http().to_string()])
+    };
+    assert!(restore("1600kb", "noeviction").expect_success().contains("6000 keys"));
+    let evicted = restore("600kb", "allkeys-lru");
+    assert!(evicted.stderr.contains("were evicted"), "{}", evicted.stderr);
+}

@@ -4,6 +4,7 @@
 //! is sent again from its start. A node that does not answer at all ends the transfer: it could execute its commands at
 //! any later time, and damage a key that was sent again through another node.
 
+mod compression;
 mod expected;
 mod stream;
 mod upload;
@@ -266,6 +267,7 @@ impl Sink {
     /// Fails if a database has fewer keys than were written to it and have not expired.
     pub(super) fn verify(&mut self) -> anyhow::Result<()> {
         for (database, expected) in std::mem::take(&mut self.expected) {
+            self.read(compression::settle)?;
             let count = self.keys_count(database)?;
             let expected_count = expected.count_at(self.time_ms()?);
             if count < expected_count {
@@ -382,9 +384,11 @@ impl Sink {
         let replies = connection.send(pipeline).inspect_err(|_| pause(LOST_CONNECTION_PAUSE))?;
         let is_full = |reply: &Value| matches!(reply, Value::Error(it) if error_code(it) == "OOM");
         if replies.iter().any(is_full) {
-            return Err(
-                anyhow!("the target is full (OOM): raise its --maxmemory, or add nodes").into()
-            );
+            let reason = "the target is full (OOM): raise its --maxmemory, or add nodes";
+            return Err(match compression::settle(&mut connection)? {
+                true => Failure::Interrupted(reason.to_owned()),
+                false => anyhow!(reason).into(),
+            });
         }
         if let Some(node) = self.redirect(&replies) {
             self.nodes.retain(|it| it.url.addr != node.url.addr);
