@@ -217,7 +217,10 @@ impl Compressor {
         }
         let failures = self.failures_of(item);
         if is_worthwhile(&compressed) {
-            failures.store(0, Ordering::Relaxed);
+            if failures.swap(0, Ordering::Relaxed) > FAILURES_MAX && self.dictionaries_count() == 0
+            {
+                self.lock().trainer.iter_mut().for_each(Trainer::resume);
+            }
             return Some(compressed);
         }
         // Small values shrink only with a dictionary.

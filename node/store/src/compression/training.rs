@@ -107,6 +107,13 @@ impl Trainer {
         self.request = Request::New;
     }
 
+    /// Ends the long pause after trainings without a result.
+    pub(super) fn resume(&mut self) {
+        if std::mem::take(&mut self.interval_bytes) > INTERVAL_BYTES_MIN {
+            self.seen_bytes = 0;
+        }
+    }
+
     pub(super) fn is_settled(&self) -> bool {
         !self.is_reviewing && (self.request == Request::None || self.new_bytes < REVIEWED_BYTES_MIN)
     }

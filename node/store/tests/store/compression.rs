@@ -170,6 +170,14 @@ fn values_that_do_not_shrink_are_rarely_tried_until_others_arrive() {
 }
 
 #[test]
+fn random_values_do_not_delay_the_dictionary_for_the_next_ones() {
+    let (mut p, mut node) = start(Compression::Dictionary);
+    node.fill(&mut p, 0..1000, |it| noise(it, 1350));
+    node.fill(&mut p, 0..2000, |it| record(1)(it).repeat(3));
+    assert_eq!(node.compressor.dictionaries_count(), 1);
+}
+
+#[test]
 fn values_stay_plain_while_they_are_hot_and_after_a_partial_change() {
     let (mut p, mut node) = start(Compression::Zstd);
     node.fill(&mut p, 0..100, zeros);
