@@ -85,6 +85,8 @@ pub struct MemoryAdvert {
     pub saved_percent: u64,
     /// The bytes by which all of them would grow, rounded up.
     pub saved_bytes: u64,
+    /// The part of `used_bytes` in protected databases, rounded down.
+    pub protected_bytes: u64,
 }
 
 impl MemoryAdvert {
@@ -189,10 +191,11 @@ impl NodeMeta {
                     compression,
                     saved_percent,
                     saved_bytes,
+                    protected_bytes,
                 } = self.memory;
                 let text = format!("{used_bytes} {limit_bytes} {}", u8::from(evicts));
-                if self.memory.has_compression() {
-                    format!("{text} {compression} {saved_percent} {saved_bytes}")
+                if self.memory.has_compression() || protected_bytes > 0 {
+                    format!("{text} {compression} {saved_percent} {saved_bytes} {protected_bytes}")
                 } else {
                     text
                 }
@@ -284,6 +287,7 @@ fn parse_memory(text: &str) -> Option<MemoryAdvert> {
         compression: next(&mut parts).unwrap_or(0),
         saved_percent: next(&mut parts).unwrap_or(0),
         saved_bytes: next(&mut parts).unwrap_or(0),
+        protected_bytes: next(&mut parts).unwrap_or(0),
     })
 }
 

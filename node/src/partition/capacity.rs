@@ -84,11 +84,15 @@ pub(crate) fn missing_bytes(
     }
     let others =
         active.iter().filter(|node| !nodes.contains(node) && view.alive.contains_key(node));
-    let mut free_bytes = free_bytes_by_node(view);
-    if map.is_protected(id.database()) {
-        free_bytes.extend(eviction_limits(view));
-    }
-    let free_bytes_max =
-        others.map(|node| free_bytes.get(node).copied().unwrap_or(u64::MAX)).max()?;
-    bytes.checked_sub(free_bytes_max).filter(|&missing| missing > 0)
+    let (free_bytes, is_protected) = (free_bytes_by_node(view), map.is_protected(id.database()));
+    let missing = limited_members(view).map(|(node, memory, growth_percent)| {
+        let room = match free_bytes.get(&node) {
+            Some(&free_bytes) => free_bytes,
+            None if is_protected => memory.limit_bytes.saturating_sub(memory.protected_bytes),
+            None => u64::MAX,
+        };
+        (node, bytes.saturating_sub(room).saturating_mul(growth_percent.saturating_add(100)) / 100)
+    });
+    let missing = BTreeMap::from_iter(missing);
+    others.map(|node| missing.get(node).copied().unwrap_or(0)).min().filter(|&bytes| bytes > 0)
 }

@@ -136,6 +136,7 @@ impl NodeMemory {
             compression: self.settings.compression() as u8,
             saved_percent: self.saved_percent.load(Ordering::Relaxed),
             saved_bytes: self.saved_bytes.load(Ordering::Relaxed).next_multiple_of(step),
+            protected_bytes: self.protected_bytes() / step * step,
         }
     }
 
