@@ -32,7 +32,7 @@ cluster:
   noevictionDatabases: []
   # With `standalone`: the database, 1 to 15, that is spread over all nodes. A running cluster needs `hoard shard`.
   shardedDatabase: null
-  # true or false: accept a MULTI with keys in several slots if it only sets, deletes or reads strings. It is then not
+  # true or false: accept a MULTI with keys in several slots if it only writes, or only reads, strings. It is then not
   # atomic. Default: true with shardedDatabase. `CONFIG SET divide-plain-multi` changes it in a running cluster.
   dividePlainMulti: null
 

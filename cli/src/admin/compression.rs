@@ -98,6 +98,8 @@ fn member_cells(status: &CompressionStatus) -> [String; 7] {
         "compressing"
     } else if status.mode == "no" && status.saved_bytes > 0 {
         "needs the plain size after a restart"
+    } else if status.mode == "zstd" && status.dictionaries > 0 {
+        "needs more after a restart: see --estimate"
     } else {
         ""
     };

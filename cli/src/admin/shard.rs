@@ -37,7 +37,7 @@ fn describe(settings: &DatabaseSettings) -> String {
     };
     let transactions = match settings.divide_plain_multi {
         true => {
-            "a MULTI that only sets, deletes or reads strings is divided, and not atomic (divide-plain-multi yes)"
+            "a MULTI that only writes, or only reads, strings is divided, and not atomic (divide-plain-multi yes)"
         }
         false => {
             "every MULTI gets -CROSSSLOT, also set_many of cache libraries (divide-plain-multi no)"

@@ -101,7 +101,8 @@ pub(crate) enum Command {
     Ready(ReadyArgs),
     /// Remove a node from the cluster without data loss
     ///
-    /// Its leaderships and replicas move to other nodes, however long that takes; then its process stops.
+    /// Its leaderships and replicas move to other nodes, however long that takes; then its process stops. If they are full
+    /// and evict keys for that, a warning says how many.
     Drain(DrainArgs),
     /// Stop the contacted node after it has handed over its data
     ///

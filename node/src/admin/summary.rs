@@ -192,7 +192,10 @@ impl Facts {
             count => format!("{count} partitions"),
         };
         let members = names(&self.full_members);
-        let text = format!("Writes to {full} fail: the memory limit of {members} is reached.");
+        let mut text = format!("Writes to {full} fail: the memory limit of {members} is reached.");
+        if self.protected_percent >= PROTECTED_PERCENT_MAX {
+            text += " Protected databases fill this node, and are never evicted.";
+        }
         Some((text, "redis-cli -p PORT config set maxmemory BYTES"))
     }
 

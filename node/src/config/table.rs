@@ -575,7 +575,7 @@ declare_settings! {
             flag: Flag {
                 name: "noeviction-databases", value: "LIST", section: Section::Memory,
                 help: "Databases whose keys are never evicted, by their numbers on --any-key, such as 0,2: for \
-                       job queues beside a cache. It applies to the whole cluster, and only CONFIG SET removes one",
+                       job queues beside a cache. It applies to the whole cluster, and stays until CONFIG SET replaces the list",
             },
         },
         /// For a new cluster: the behaviour of a partition that can continue only without its last writes.
@@ -605,8 +605,8 @@ declare_settings! {
             format: YesNo,
             flag: Flag {
                 name: "divide-plain-multi", value: "yes|no", section: Section::Bootstrap,
-                help: "yes or no: on --any-key, accept a MULTI with keys in several slots if it only sets, deletes \
-                       or reads strings. Like MSET, it is then not atomic. CONFIG SET changes it later",
+                help: "yes or no: on --any-key, accept a MULTI with keys in several slots if it only writes, \
+                       or only reads, strings. Like MSET, it is then not atomic. CONFIG SET changes it later",
             },
         },
         /// The cluster that has removed this node for its silence, with the addresses of its members. The node creates no other.

@@ -162,7 +162,7 @@ fn check_flags(core: &ControlContext) {
         && map.databases.sharded_number != Some(number)
     {
         warn!(
-            "--sharded-database applies only to a new cluster, so database {number} is unsharded; see `hoard shard {number}`"
+            "--sharded-database applies only to a new cluster, so database {number} is unsharded; see `hoard shard`"
         );
     }
     let current = ClusterSetting::current(core);

@@ -98,7 +98,7 @@ pub(crate) fn put_error_reply(out: &mut Encoder<'_>, error: &ErrorReply) {
         ErrorReply::Moved { slot, to } => out.error("MOVED", format_args!("{slot} {to}")),
         ErrorReply::ClusterDown => out.error("CLUSTERDOWN", "Hash slot not served"),
         ErrorReply::CrossSlot => {
-            out.error("CROSSSLOT", "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an unsharded database (by default, SELECT 1)");
+            out.error("CROSSSLOT", "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an unsharded database (by default, SELECT 1; with --standalone, 0)");
         }
         ErrorReply::NotDivided => out.error("CROSSSLOT", NOT_DIVIDED),
         ErrorReply::NotPlain => out.error("CROSSSLOT", NOT_PLAIN),

@@ -45,6 +45,8 @@ pub(super) fn totals(preview: &Preview) -> String {
     text.extend(preview.eviction.as_ref().map(|it| format!("warning: {it}\n")));
     if !preview.complete {
         text += "more steps follow than a preview can show\n";
+    } else if setting.parse().is_ok_and(|count| after > count) {
+        text += "the setting is not reached: check that the keys which cannot be evicted fit into maxmemory\n";
     }
     text
 }

@@ -89,7 +89,7 @@ const NO_HELLO: &str = "-NOAUTH HELLO must be called with the client already aut
     protocol version at the same time";
 
 pub(super) const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to the same slot. Give them a common {hash tag}, \
-    or use an unsharded database (by default, SELECT 1)";
+    or use an unsharded database (by default, SELECT 1; with --standalone, 0)";
 
 const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
 
