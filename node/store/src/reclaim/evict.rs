@@ -258,6 +258,7 @@ impl Store {
             {
                 let (at, item) = pool[index];
                 if chosen.insert(item.address()) {
+                    self.slots[at].prefetch();
                     attempt = 0;
                     freed_bytes += item.bytes() as u64;
                     victims.push(Victim { slot: self.slot_at(at), key: item.key().to_vec() });

@@ -34,7 +34,7 @@ pub fn prefetch_keys<'a>(accesses: impl Iterator<Item = (&'a Store, &'a Prefetch
     for ((kept, found), (store, access)) in all.iter_mut().zip(&mut tables).zip(accesses) {
         *kept = Some((store, access));
         let Some((slot, key)) = access.key else { continue };
-        let table = store.slot_index(slot).map(|at| &store.slots[at]).inspect(|it| prefetch(*it));
+        let table = store.slot_index(slot).map(|at| &store.slots[at]).inspect(|it| it.prefetch());
         *found = table.map(|table| (table, KeyHash::new(key, store.seed)));
     }
     let mut buckets = [None; PREFETCH_KEYS_MAX];

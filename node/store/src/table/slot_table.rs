@@ -354,6 +354,13 @@ impl SlotTable {
         prefetch(&self.buckets);
     }
 
+    /// Starts to load both cache lines of the table. Each write reads them.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        self.prefetch_buckets_address();
+        prefetch(&self.slot_meta);
+    }
+
     /// The bucket for keys with this hash.
     pub(crate) fn bucket_for(&self, hash: KeyHash) -> Option<&Bucket> {
         (!self.buckets.is_empty()).then(|| &self.buckets[bucket_index(hash, self.buckets.len())])
