@@ -12,8 +12,12 @@ use crate::table::key_hash::KeyHash;
 use crate::table::reader::Reader;
 use crate::{SetCondition, SetReply, Store, Write, keys_of_write};
 
-/// A key is hot if it is expanded twice within about this many expansions.
-const RECENT_COUNT: usize = 4096;
+/// A key is hot if it is expanded this often, each time within about `RECENT_COUNT` expansions.
+const HOT_READS_COUNT: u16 = 3;
+const RECENT_COUNT: usize = 8192;
+
+/// A hot key may replace another one after this many expansions, because that costs a compression.
+const EXPANSIONS_PER_REPLACEMENT: usize = 64;
 
 /// Maximum number of hot keys that wait to become plain. The others will be read again.
 const HOT_COUNT_MAX: usize = 1024;
@@ -27,20 +31,35 @@ pub(crate) struct HotKeys(Mutex<Expansions>);
 
 #[derive(Default)]
 struct Expansions {
-    /// Half of each hash, at the position that the other half gives. Empty until the first read.
-    recent: Vec<u32>,
+    /// A part of each hash and its reads, at the position that another part gives. Empty until the first read.
+    recent: Vec<(u16, u16)>,
+    /// With repetitions, so that the hottest keys have the best chance.
     hot: Vec<(Slot, KeyHash)>,
+    /// Expansions that have not paid for a replacement.
+    credit: usize,
 }
 
 impl HotKeys {
     #[cold]
     fn record(&self, key: &[u8], seed: u64) {
-        let (hash, Expansions { recent, hot }) = (KeyHash::new(key, seed), &mut *self.lock());
-        recent.resize(RECENT_COUNT, 0);
-        let (cell, half) = (&mut recent[hash.0 as usize % RECENT_COUNT], (hash.0 >> 32) as u32);
-        if std::mem::replace(cell, half) == half && hot.len() < HOT_COUNT_MAX {
+        let (hash, Expansions { recent, hot, credit }) =
+            (KeyHash::new(key, seed), &mut *self.lock());
+        *credit = (*credit + 1).min(HOT_COUNT_MAX * EXPANSIONS_PER_REPLACEMENT);
+        recent.resize(RECENT_COUNT, (0, 0));
+        let (cell, part) = (&mut recent[hash.0 as usize % RECENT_COUNT], (hash.0 >> 32) as u16);
+        *cell = (part, if cell.0 == part { cell.1.saturating_add(1) } else { 1 });
+        if cell.1 >= HOT_READS_COUNT && hot.len() < HOT_COUNT_MAX {
             hot.push((Slot::for_key(key), hash));
         }
+    }
+
+    /// Returns true if the expansions pay for another replacement, which tries this many codecs.
+    pub(super) fn pay_replacement(&self, codecs_count: usize) -> bool {
+        let credit = &mut self.lock().credit;
+        credit
+            .checked_sub(codecs_count * EXPANSIONS_PER_REPLACEMENT)
+            .map(|left| *credit = left)
+            .is_some()
     }
 
     pub(super) fn pop(&self) -> Option<(Slot, KeyHash)> {

@@ -2,7 +2,7 @@
 //!
 //! - A **written** string waits in a queue, so that one which is replaced often is not compressed each time. If the queue is
 //!   too long, the next writes have to work it off first.
-//! - A **hot** string is plain for a while.
+//! - A **hot** string is plain for a while, or until newer ones need its memory.
 //! - A string from a **snapshot** is compressed before it is inserted.
 //! - A **pass** over all items follows each new mode and dictionary.
 
@@ -35,7 +35,7 @@ const WRITTEN_BYTES_MAX: usize = 4 << 20;
 
 /// Time for which a hot string stays plain, and the memory that all of them may add.
 const HOT_MS: u64 = 30_000;
-const HOT_PARTS: usize = 12;
+const HOT_PARTS: usize = 8;
 const HOT_BYTES_MIN: usize = 256 << 10;
 
 /// At most this part of a store, plus these bytes, is provisional.
@@ -265,15 +265,7 @@ impl Schedule {
             return self.compress_written(store);
         }
         if is_due(&self.hot, HOT_MS) {
-            if let Some((at, entry)) =
-                self.hot.pop(self.now_ms).and_then(|key| find_candidate(store, key))
-            {
-                let item = store.slots[at].item(entry);
-                self.spend(item.value_len() * self.compressor.dictionaries_count().max(1));
-                if let Some(smaller) = self.compressor.restore(item) {
-                    store.update_slot(at, |table| table.change_form(entry, smaller));
-                }
-            }
+            self.cool_oldest(store);
             return true;
         }
         is_on && (self.expand_hot(store) || self.continue_pass(store))
@@ -311,18 +303,42 @@ impl Schedule {
 
     fn expand_hot(&mut self, store: &mut Store) -> bool {
         let Some((slot, hash)) = self.hot_keys.pop() else { return false };
-        if self.hot.bytes() < HOT_BYTES_MIN.max(store.usage().bytes / HOT_PARTS)
-            && let Some(at) = store.slot_index(slot)
-            && let Some(entry) = store.slots[at].locate_hash(hash)
-            && let item = store.slots[at].item(entry)
-            && let Ok(saved_bytes @ 1..) = usize::try_from(item.saved_bytes())
+        let has_room = |hot: &Queue, store: &Store| {
+            hot.bytes() < HOT_BYTES_MIN.max(store.usage().bytes / HOT_PARTS)
+        };
+        let Some(at) = store.slot_index(slot) else { return true };
+        if let Some(entry) = store.slots[at].locate_hash(hash)
+            && let Ok(saved_bytes @ 1..) =
+                usize::try_from(store.slots[at].item(entry).saved_bytes())
         {
-            let plain = item.expanded();
-            self.spend(plain.value_len());
-            self.hot.push(KeyRef { at, hash }, saved_bytes, self.now_ms);
-            store.update_slot(at, |table| table.change_form(entry, plain));
+            if !has_room(&self.hot, store) && self.hot_keys.pay_replacement(self.codecs_count()) {
+                self.cool_oldest(store);
+            }
+            if has_room(&self.hot, store) {
+                let plain = store.slots[at].item(entry).expanded();
+                self.spend(plain.value_len());
+                self.hot.push(KeyRef { at, hash }, saved_bytes, self.now_ms);
+                store.update_slot(at, |table| table.change_form(entry, plain));
+            }
         }
         true
+    }
+
+    /// Compresses the first hot string again. No item changes its position.
+    fn cool_oldest(&mut self, store: &mut Store) {
+        if let Some((at, entry)) =
+            self.hot.pop(self.now_ms).and_then(|key| find_candidate(store, key))
+        {
+            let item = store.slots[at].item(entry);
+            self.spend(item.value_len() * self.codecs_count());
+            if let Some(smaller) = self.compressor.restore(item) {
+                store.update_slot(at, |table| table.change_form(entry, smaller));
+            }
+        }
+    }
+
+    fn codecs_count(&self) -> usize {
+        self.compressor.dictionaries_count().max(1)
     }
 
     fn continue_pass(&mut self, store: &mut Store) -> bool {

@@ -105,7 +105,7 @@ fn a_dictionary_is_trained_for_existing_values_and_again_when_they_change() {
     assert_eq!(node.compressor.dictionaries_count(), 2);
 
     let bytes = p.store.bytes();
-    p.get(&key(0));
+    (0..3).for_each(|_| drop(p.get(&key(0))));
     node.run(&mut p.store, 100);
     assert!(p.store.bytes() > bytes);
     node.run(&mut p.store, 31_000);
@@ -182,12 +182,20 @@ fn values_stay_plain_while_they_are_hot_and_after_a_partial_change() {
     let (mut p, mut node) = start(Compression::Zstd);
     node.fill(&mut p, 0..100, zeros);
     let (bytes, plain_count) = (p.store.bytes(), |store: &Store| store.bytes() / (80 << 10));
-    (0..100).chain([99]).for_each(|it| drop(p.get(&key(it))));
+    (0..100).chain([99, 99]).for_each(|it| drop(p.get(&key(it))));
     node.run(&mut p.store, 100);
     assert_eq!((plain_count(&p.store), p.store.bytes() - p.store.uncounted_bytes()), (1, bytes));
-    (0..100).for_each(|it| drop(p.get(&key(it))));
+    (0..300).for_each(|it| drop(p.get(&key(it / 3))));
     node.run(&mut p.store, 100);
     assert_eq!(plain_count(&p.store), 4, "the memory for hot values is limited");
+    let first = key(0);
+    let many = Read::GetMany { keys: vec![&first; 100] };
+    let is_plain =
+        |p: &Partition| p.store.try_read(Some(Slot::for_key(b"t")), &many, p.now).is_some();
+    assert!(!is_plain(&p));
+    (0..100).for_each(|_| drop(p.get(&first)));
+    node.run(&mut p.store, 100);
+    assert!(is_plain(&p) && plain_count(&p.store) == 4, "a new hot value replaces an old one");
     node.run(&mut p.store, 31_000);
     assert_eq!(p.store.bytes(), bytes);
 
