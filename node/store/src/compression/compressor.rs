@@ -217,10 +217,8 @@ impl Compressor {
         }
         let failures = self.failures_of(item);
         if is_worthwhile(&compressed) {
-            if failures.swap(0, Ordering::Relaxed) > FAILURES_MAX && self.dictionaries_count() == 0
-            {
-                self.lock().trainer.iter_mut().for_each(Trainer::resume);
-            }
+            failures.store(0, Ordering::Relaxed);
+            self.lock().trainer.iter_mut().for_each(Trainer::record_success);
             return Some(compressed);
         }
         // Small values shrink only with a dictionary.
@@ -249,11 +247,13 @@ impl Compressor {
     /// Returns the form of a string with the current codec. It becomes a sample if it is plain, or no training has happened.
     pub(super) fn compress(&self, item: &Item) -> Item {
         let (value, mut state) = (item.value(), self.lock());
-        if let Some(trainer) =
-            state.trainer.as_mut().filter(|it| item.frame().is_none() || it.is_untrained())
-        {
-            trainer
-                .add_sample(&value, if self.is_probe(item) { PROBE_INTERVAL as usize } else { 1 });
+        match &mut state.trainer {
+            Some(trainer) if item.is_compressed() && !trainer.is_untrained() => {
+                trainer.add_debt(value.len())
+            }
+            Some(trainer) => trainer
+                .add_sample(&value, if self.is_probe(item) { PROBE_INTERVAL as usize } else { 1 }),
+            None => {}
         }
         let codec = Arc::clone(&state.codec);
         drop(state);

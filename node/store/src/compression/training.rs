@@ -2,7 +2,8 @@
 //!
 //! A *review* measures how the newest values compress with and without the dictionary. If that differs from the last training,
 //! the values have changed, and it trains again. The result is used if it is clearly better on samples that it has not seen.
-//! Reviews without a result become rarer.
+//! Reviews without a result become rarer. After a new dictionary, they wait until new values have paid for its pass: otherwise
+//! values that keep changing would have the whole store compressed again and again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,6 +30,10 @@ const INTERVAL_BYTES_MIN: usize = 2 << 20;
 const INTERVAL_BYTES_MAX: usize = 8 << 20;
 const FUTILE_INTERVAL_BYTES_MAX: usize = 256 << 20;
 
+/// Passes may compress this many times the bytes of new values again, plus a fixed amount.
+const PASS_FACTOR: usize = 2;
+const DEBT_BYTES_MAX: usize = 32 << 20;
+
 /// The values have changed if their compressed size differs by this factor.
 const DRIFT_FACTOR: f64 = 1.2;
 
@@ -51,6 +56,8 @@ pub(super) struct Trainer {
     new_bytes: usize,
     seen_bytes: usize,
     interval_bytes: usize,
+    /// Bytes that passes have compressed again, and that no new values have paid for.
+    debt_bytes: usize,
     last_training: Option<Training>,
     request: Request,
     is_reviewing: bool,
@@ -70,6 +77,8 @@ struct Training {
     samples_bytes: usize,
     /// The [`shrinkage`] of its samples without a dictionary, and with the better one.
     profile: [f64; 2],
+    /// True if its samples allowed no dictionary at all.
+    was_skipped: bool,
 }
 
 /// The input of a review.
@@ -96,7 +105,16 @@ impl Trainer {
         self.samples_bytes += sample.len();
         self.new_bytes += sample.len();
         self.seen_bytes += weight * value.len();
+        self.debt_bytes = self.debt_bytes.saturating_sub(PASS_FACTOR * weight * value.len());
         self.keep_newest(SAMPLES_BYTES_MAX);
+    }
+
+    pub(super) fn add_debt(&mut self, bytes: usize) {
+        self.debt_bytes += bytes;
+    }
+
+    const fn may_review(&self) -> bool {
+        self.new_bytes >= REVIEWED_BYTES_MIN && self.debt_bytes <= DEBT_BYTES_MAX
     }
 
     pub(super) const fn is_untrained(&self) -> bool {
@@ -107,15 +125,17 @@ impl Trainer {
         self.request = Request::New;
     }
 
-    /// Ends the long pause after trainings without a result.
-    pub(super) fn resume(&mut self) {
-        if std::mem::take(&mut self.interval_bytes) > INTERVAL_BYTES_MIN {
+    /// Records that a value has shrunk. That ends the long pause after samples that did not.
+    pub(super) fn record_success(&mut self) {
+        if self.last_training.is_some_and(|it| it.was_skipped)
+            && std::mem::take(&mut self.interval_bytes) > INTERVAL_BYTES_MIN
+        {
             self.seen_bytes = 0;
         }
     }
 
     pub(super) fn is_settled(&self) -> bool {
-        !self.is_reviewing && (self.request == Request::None || self.new_bytes < REVIEWED_BYTES_MIN)
+        !self.is_reviewing && (self.request == Request::None || !self.may_review())
     }
 
     pub(super) fn due_review(&mut self, codec: &Arc<Codec>, is_forced: bool) -> Option<Review> {
@@ -125,7 +145,7 @@ impl Trainer {
         if self.request == Request::New {
             self.request = Request::Waiting;
         }
-        if !is_due || self.is_reviewing || self.new_bytes < REVIEWED_BYTES_MIN {
+        if !is_due || self.is_reviewing || !self.may_review() {
             return None;
         }
         (self.seen_bytes, self.request, self.is_reviewing) = (0, Request::None, true);
@@ -168,7 +188,8 @@ impl Review {
         let (plain, newest) =
             (Codec::default(), first_bytes(&all, self.new_bytes.min(REVIEWED_BYTES_MAX)));
         if self.is_forced {
-            let training = Some(Training { samples_bytes: 0, profile: [1.0; 2] });
+            let training =
+                Some(Training { samples_bytes: 0, profile: [1.0; 2], was_skipped: false });
             return Verdict {
                 training,
                 codec: Codec::with_dictionary(&first_bytes(&all, 1024).concat()),
@@ -193,9 +214,13 @@ impl Review {
         let before = shrinkage(&self.codec, &held_out);
         let trained =
             train(&Vec::from_iter(others.copied())).map(|it| (shrinkage(&it, &held_out), it));
+        let was_skipped = trained.is_none();
         let (after, codec) = trained.filter(|(after, _)| *after < IMPROVEMENT * before).unzip();
         let profile = [shrinkage(&plain, &held_out), after.unwrap_or(before)];
-        Verdict { training: Some(Training { samples_bytes: total_bytes(samples), profile }), codec }
+        Verdict {
+            training: Some(Training { samples_bytes: total_bytes(samples), profile, was_skipped }),
+            codec,
+        }
     }
 }
 

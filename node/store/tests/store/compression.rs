@@ -139,6 +139,18 @@ fn a_node_that_evicts_nothing_does_not_rely_on_its_first_dictionary() {
 }
 
 #[test]
+fn a_large_store_gets_no_new_dictionary_before_writes_have_paid_for_the_last_pass() {
+    let mut p = Partition::of(slots_around(b"t"));
+    let forced = Some(ForcedCompression { one_in: 1, seed: 0 });
+    let mut node = Node::new(&mut p.store, Compression::Dictionary, forced);
+    node.fill(&mut p, 0..1000, zeros);
+    for (count, is_due) in [(10, false), (500, true)] {
+        (0..count).for_each(|it| drop(p.set(&key(it), &zeros(it))));
+        assert_eq!(node.compressor.due_review().is_some(), is_due);
+    }
+}
+
+#[test]
 fn dictionaries_are_bounded_and_outlive_the_copies_of_their_values() {
     let mut p = Partition::of(slots_around(b"t"));
     let forced = Some(ForcedCompression { one_in: 1, seed: 0 });
