@@ -124,7 +124,12 @@ impl Loader<'_> {
             Some(error) => {
                 Err(FileError { path: self.folder.path(&file.name), problem: error.to_string() })
             }
-            None => Ok(builder.finish()),
+            None => {
+                let mut store = builder.finish();
+                self.compressor.review_contents(&store);
+                self.compress(&mut store);
+                Ok(store)
+            }
         }
     }
 }

@@ -6,7 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use super::codec::Codec;
 use super::training::{Review, Trainer};
+use crate::Store;
+use crate::reclaim::candidates::{Candidates, Eligible};
 use crate::table::item::{Frame, Item, ItemParts, ItemValue, ValueKind};
+use crate::table::key_hash::KeyHash;
 
 /// Shorter values gain too little. A longer one would take more than a few milliseconds.
 pub(crate) const VALUE_BYTES: RangeInclusive<usize> = 128..=256 << 10;
@@ -17,6 +20,10 @@ const PROBE_INTERVAL: u32 = 128;
 
 /// Maximum number of dictionaries of a node. Each takes about half a megabyte with its tables.
 const DICTIONARIES_MAX: usize = 8;
+
+/// Keys that are drawn for the samples of a whole store, and the bytes that are expanded.
+const DRAWN_COUNT: usize = 8192;
+const DRAWN_BYTES: usize = 4 << 20;
 
 /// The compression of strings in memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -110,6 +117,29 @@ impl Compressor {
     #[must_use]
     pub fn dictionaries_count(&self) -> usize {
         self.lock().dictionaries.iter().filter(|it| it.strong_count() > 0).count()
+    }
+
+    /// Makes a review with random strings of a loaded store due, if it needed several dictionaries. Its log may have had one kind
+    /// of values after the other, so that none of them suits all.
+    pub fn review_contents(&self, store: &Store) {
+        if self.dictionaries_count() < 2 {
+            return;
+        }
+        let mut number = 0;
+        let random = &mut || {
+            number = KeyHash::new(b"", number).0;
+            number
+        };
+        let drawn = Candidates::new(store, Eligible::All).pool(DRAWN_COUNT, random);
+        let strings = drawn
+            .into_iter()
+            .map(|(_, item)| item)
+            .filter(|it| it.is_compressed() || is_candidate(it));
+        let values = Vec::from_iter(strings.scan(DRAWN_BYTES, |left, item| {
+            *left = left.checked_sub(item.value_len())?;
+            Some(item.value())
+        }));
+        self.lock().trainer.iter_mut().for_each(|it| it.replace_samples(&values));
     }
 
     /// Returns a review of the dictionary if one is due. Pass it to [`Self::review`].

@@ -109,6 +109,13 @@ impl Trainer {
         self.keep_newest(SAMPLES_BYTES_MAX);
     }
 
+    /// Makes a review of only these values due at once.
+    pub(super) fn replace_samples(&mut self, values: &[impl AsRef<[u8]>]) {
+        self.keep_newest(0);
+        (self.new_bytes, self.debt_bytes, self.request) = (0, 0, Request::Waiting);
+        values.iter().for_each(|it| self.add_sample(it.as_ref(), 1));
+    }
+
     pub(super) fn add_debt(&mut self, bytes: usize) {
         self.debt_bytes += bytes;
     }

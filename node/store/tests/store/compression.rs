@@ -151,6 +151,18 @@ fn a_large_store_gets_no_new_dictionary_before_writes_have_paid_for_the_last_pas
 }
 
 #[test]
+fn a_review_of_the_contents_finds_the_values_that_no_dictionary_has_seen() {
+    let (mut p, mut node) = start(Compression::Dictionary);
+    node.fill(&mut p, 0..1000, record(1));
+    node.fill(&mut p, 1000..13_000, |it| record(2 + it / 7000)(it).repeat(2));
+    assert_eq!(node.compressor.dictionaries_count(), 2);
+    let bytes = p.store.bytes();
+    node.compressor.review_contents(&p.store);
+    node.run(&mut p.store, 500);
+    assert!(p.store.bytes() < bytes / 2, "{} of {bytes}", p.store.bytes());
+}
+
+#[test]
 fn dictionaries_are_bounded_and_outlive_the_copies_of_their_values() {
     let mut p = Partition::of(slots_around(b"t"));
     let forced = Some(ForcedCompression { one_in: 1, seed: 0 });
