@@ -223,8 +223,8 @@ impl Store {
             }
             // A slot that fits into one piece is not split.
             let bytes = table.usage().expanded_bytes() + table.usage().pending_bytes;
-            let is_full = out.len() - start + bytes > PIECE_BYTES;
-            if is_full && at > first && bytes <= PIECE_BYTES {
+            let unsplit_bytes = if bytes <= PIECE_BYTES { bytes } else { 0 };
+            if at > first && out.len() - start + unsplit_bytes > PIECE_BYTES {
                 encode_piece_end(out, slot);
                 return Some(encode_position(at, 0));
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use scatterhoard_ring::Slot;
+use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     Compression, Compressor, DefragCounts, DefragCursor, Expiry, ForcedCompression, OpError, Read,
     Reply, SetCondition, SetReply, Store, Write,
@@ -261,6 +261,15 @@ fn limits_and_reported_sizes_count_plain_bytes() {
     assert!(p.store.try_read(Some(slot), &many(10), p.now).is_some());
     assert!(p.store.try_read(Some(slot), &many(100), p.now).is_none());
     assert_eq!(p.read(key, many(16_000)), Reply::Error(OpError::ReplyTooLarge));
+}
+
+#[test]
+fn slots_with_one_large_value_each_do_not_share_a_piece() {
+    let mut p = Partition::of(SlotRange::ALL);
+    let mut node = Node::new(&mut p.store, Compression::Zstd, None);
+    (0..20).for_each(|it| drop(p.set(&[it], &vec![0; 200_000])));
+    node.run(&mut p.store, 1000);
+    assert_eq!(pieces(&mut p.store).len(), 20);
 }
 
 #[test]
