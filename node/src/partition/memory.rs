@@ -206,7 +206,7 @@ impl NodeMemory {
 
 impl ReplicaMemory {
     /// Records the memory use of the replica. Called with its store locked, after each change.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn update(&self, store: &Store) {
         let usage = store.usage();
         let volatile_count = usage.expires_count + usage.negatives_count;

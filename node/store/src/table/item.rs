@@ -241,7 +241,7 @@ impl Item {
     }
 
     /// Size of the allocation, and of the tree.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn bytes(&self) -> usize {
         item_class(self.bytes_used()) + self.tree().map_or(0, Tree::bytes)
     }
@@ -313,6 +313,7 @@ impl Item {
     }
 
     /// The item must not have a tree.
+    #[inline]
     pub(crate) fn set_value(&mut self, value: &[u8], kind: ValueKind) {
         debug_assert!(self.tree().is_none(), "a tree has no value");
         self.release_codec();
