@@ -27,10 +27,13 @@ impl Node {
 
     pub(super) fn start(&mut self, binary: &Path) {
         let mut command = hoard::command(binary, self.server.ports);
-        // As in a shell, variables can precede the flags.
-        let variables =
-            self.flags.iter().map_while(|it| it.split_once('=').filter(|_| !it.starts_with('-')));
-        command.args(&self.flags[variables.clone().count()..]).envs(variables);
+        for word in &self.flags {
+            let is_variable = |name: &str| name.bytes().all(|it| matches!(it, b'A'..=b'Z' | b'_'));
+            match word.split_once('=').filter(|(name, _)| is_variable(name)) {
+                Some((name, value)) => command.env(name, value),
+                None => command.arg(word),
+            };
+        }
         if let Some(count) = self.files_max {
             // `ulimit` is a shell builtin; the standard library cannot set limits.
             let mut shell = Command::new("sh");
