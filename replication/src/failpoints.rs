@@ -276,6 +276,16 @@ pub async fn failpoint(point: Failpoint) {
     let _unused = point;
 }
 
+/// Returns true on the thread of a simulation, whose seed does not determine when work on other threads ends.
+#[inline]
+#[must_use]
+pub fn is_simulated() -> bool {
+    #[cfg(feature = "simulated")]
+    return hooked::observer().is_some();
+    #[cfg(not(feature = "simulated"))]
+    false
+}
+
 /// Returns true if the simulation lets the next entry of a group fail.
 #[inline]
 pub(crate) fn fails_apply(group: GroupId) -> bool {

@@ -18,6 +18,19 @@ const SLICE_PAUSE: Duration = Duration::from_micros(1);
 /// Runs a computation on another thread. It continues if the future is dropped.
 pub(crate) async fn off_loop<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     failpoints::failpoint(Failpoint::DuringLongWork).await;
+    if failpoints::is_simulated() {
+        tokio::task::yield_now().await;
+        #[expect(clippy::disallowed_methods, reason = "nothing runs meanwhile")]
+        let result = std::thread::spawn(work).join();
+        return result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    }
+    on_other_thread(work).await
+}
+
+/// As [`off_loop`], for work that waits for the event loop. It makes a simulation unrepeatable.
+pub(crate) async fn on_other_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
     #[expect(clippy::disallowed_methods, reason = "a long command would block heartbeats")]
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result,

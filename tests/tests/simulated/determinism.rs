@@ -33,7 +33,16 @@ fn equal_seeds_give_equal_traces_of_a_scripted_run() {
 
 #[test]
 fn equal_seeds_give_equal_traces_of_a_random_run() {
-    assert_same("determinism::equal_seeds_give_equal_traces_of_a_random_run", random_trace);
+    assert_same("determinism::equal_seeds_give_equal_traces_of_a_random_run", |seed| {
+        random_trace(seed, "")
+    });
+}
+
+#[test]
+fn equal_seeds_give_equal_traces_with_dictionaries() {
+    assert_same("determinism::equal_seeds_give_equal_traces_with_dictionaries", |seed| {
+        random_trace(seed, "compression=dictionary nodes=3 data=light")
+    });
 }
 
 /// Runs the calling test, which has this name, in separate processes. There, it only prints the trace.
@@ -73,10 +82,10 @@ fn scripted_trace(seed: u64) -> String {
 }
 
 /// All faults that the seed selects, and the resulting history.
-fn random_trace(seed: u64) -> String {
+fn random_trace(seed: u64, preset: &'static str) -> String {
     getrandom::run_seeded(seed, move || {
         let trace = Trace::start(FILTER);
-        let result = random_run::run_random(seed, "");
+        let result = random_run::run_random(seed, preset);
         format!(
             "{}{}\n{}\n{:?}\n",
             trace.text(),

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::message::{PageEnd, PageRequest, Piece, PieceRequest};
 use super::{ExportError, KEEP_ALIVE_INTERVAL, READER_TIMEOUT};
 use crate::origin::Origin;
-use crate::partition::long_work::off_loop;
+use crate::partition::long_work::on_other_thread;
 use crate::peer::incoming::Reply;
 use crate::peer::paged::{PagingLimits, Polls};
 use crate::peer::request::Request as _;
@@ -71,7 +71,7 @@ impl PageReader {
         let page = read.await?;
         let (pieces, receiver) = mpsc::channel(1);
         let database = core.shared.database_number(Origin::AnyKey, request.database);
-        core.shared.tasks.spawn(off_loop(move || {
+        core.shared.tasks.spawn(on_other_thread(move || {
             let _noticed_by_the_reader = encode(&page, database, version, &pieces);
         }));
         Some(Self::Local(receiver))
