@@ -101,6 +101,8 @@ pub struct Observed {
     pub faltering: BTreeSet<NodeId>,
     /// Members without any contact for `--replace-after`. They stay members while a group waits for them.
     pub overdue: BTreeSet<NodeId>,
+    /// Members that answer, but reach no other one.
+    pub mute: BTreeSet<NodeId>,
     /// Partitions that have had a leader for `--replace-after`, and still [hold their writes](ClusterMap::holds_writes).
     pub held_for_long: BTreeSet<GroupId>,
     /// Leaving members whose time limit has almost expired.

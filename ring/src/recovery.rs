@@ -216,7 +216,7 @@ struct Fitness {
     slots_count: u16,
     has_no_damage: bool,
     best_slots_count: u16,
-    can_write: bool,
+    is_able: bool,
     /// A disk that cannot create files shows no failure while nothing tries that.
     has_file: bool,
     /// So that the nodes share the loading.
@@ -626,17 +626,23 @@ impl<'a> Case<'a> {
 
     // The survivor.
 
-    /// The node with the best of these copies. One with a failed disk may be unable to start a generation, so another one
-    /// is preferred if it has all commits.
+    /// Returns false if the node may be unable to start a generation, or to add voters to it. All nodes must agree on the
+    /// survivor of the controller, so hints do not count for that.
+    fn is_able(&self, node: NodeId) -> bool {
+        !self.evidence.has_failed_disk(node)
+            && (self.group == GroupId::Controller || !self.evidence.mute.contains(&node))
+    }
+
+    /// The node with the best of these copies. If it is not [able](Self::is_able), another one with all commits is preferred.
     fn survivor(&self, is_usable: impl Fn(&Held) -> bool) -> Option<Survivor<'_>> {
         let best = self.best(&is_usable)?;
-        if !self.evidence.has_failed_disk(best.node) {
+        if self.is_able(best.node) {
             return Some(best);
         }
         let is_substitute = |it: &Held| {
             let has_all_acknowledged =
                 it.info.file.is_none() || it.info.is_final || self.syncs_each();
-            is_usable(it) && has_all_acknowledged && !self.evidence.has_failed_disk(it.holder)
+            is_usable(it) && has_all_acknowledged && self.is_able(it.holder)
         };
         self.with_all_commits(is_substitute, Share::Half).or(Some(best))
     }
@@ -663,7 +669,7 @@ impl<'a> Case<'a> {
                 slots_count: slots_count(parts),
                 has_no_damage: is_best_for_all_slots || own.all(|it| it.info.damage.is_none()),
                 best_slots_count,
-                can_write: !self.evidence.has_failed_disk(*node),
+                is_able: self.is_able(*node),
                 has_file: self.copies.iter().any(|it| it.holder == *node && is_saved(it)),
                 is_planned_leader: self.placement.leader_node() == Some(*node),
                 is_member: self.map.members.contains_key(node),

@@ -213,11 +213,18 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
         let failed_disks = health::members_with_failed_disks(core);
         let silent = &unseen.unseen_for(SILENT_AFTER) - &core.recovery.returning.lock();
         let unable = &failed_disks | &silent;
-        let held = reports.keys().copied().filter(|&group| map.holds_writes(group)).collect();
+        let mute = links.mute_members();
+        let has_leader = |group| {
+            reports.contains_key(&group)
+                || map.recovering_replica(group).is_some_and(|it| mute.contains(&it.node))
+        };
+        let groups = map.groups().map(|(group, ..)| group);
+        let held = groups.filter(|&it| map.holds_writes(it) && has_leader(it)).collect();
         let observed = Observed {
             alive: alive.clone(),
             known,
             disconnected,
+            mute,
             has_broken_links: !links.is_complete(),
             unreachable: links.links_with(LinkFault::Broken).collect(),
             slow: health::members_slow_for(core, health::REASSIGN_AFTER),

@@ -23,7 +23,10 @@ pub(super) fn allow_writes(load: &ClusterLoad<'_>) -> Option<MapChange> {
         };
         let generation = map.generation(group)?;
         let is_due = is_safe(group) && is_safe(GroupId::Controller) && !expects_copy(load, group);
-        (!map.holds_writes(group) || is_due)
+        // No member can get a copy from such a leader.
+        let is_mute =
+            map.recovering_replica(group).is_some_and(|it| load.observed.mute.contains(&it.node));
+        (!map.holds_writes(group) || is_due || is_late && is_mute)
             .then_some(MapChange::AllowWrites { partition, generation })
     })
 }

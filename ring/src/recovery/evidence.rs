@@ -93,6 +93,8 @@ pub struct Evidence {
     pub promised_to: Option<NodeId>,
     /// True if an operator accepts the loss of everything after the damage in a file.
     pub accepts_damage: bool,
+    /// Members that answer, but report that they reach no other one. Only a hint.
+    pub mute: BTreeSet<NodeId>,
     /// The time for which this node has missed a leader of the group.
     pub leaderless_for: Duration,
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Liveness;
-use scatterhoard_node::{ClusterVersion, Roles};
+use scatterhoard_node::{ClusterVersion, PersistenceMode, Roles};
 use scatterhoard_tests::sim::Cluster;
 use scatterhoard_tests::sim::Traffic::{Tcp, Udp};
 
@@ -136,6 +136,27 @@ fn the_loss_of_udp_moves_nothing_in_any_cluster_version() {
         assert_serve(&mut cluster, &ALL);
         assert_eq!(leaders_count(&cluster), before);
         assert_all_say(&mut cluster, "UDP");
+    }
+}
+
+#[test]
+fn writes_resume_if_the_longest_log_is_on_a_node_that_cannot_connect() {
+    for mode in [None, Some(PersistenceMode::Always), Some(PersistenceMode::EverySecond)] {
+        let builder = Cluster::builder(3).partitions(1);
+        let mut cluster =
+            mode.into_iter().fold(builder, |it, mode| it.persistence(mode)).build(6709);
+        let leader = cluster.leader_of("a");
+        let [mute, behind] = others(leader);
+        cluster.block(Tcp, &[mute], &ALL);
+        cluster.wait(REACTION);
+        cluster.cut(leader, behind);
+        assert_eq!(cluster.send_once(leader, "SET a 1"), "OK");
+        cluster.kill(leader);
+        cluster.heal();
+        cluster.block(Tcp, &[mute], &ALL);
+        cluster.restart(leader);
+        cluster.wait_until("a write", |it| it.send_once(behind, "SET b 1") == "OK");
+        assert_eq!(cluster.send_once(behind, "INCR a"), "2", "{mode:?}");
     }
 }
 

@@ -48,6 +48,15 @@ impl LinkGraph {
         self.0.values().flat_map(BTreeMap::values).all(|&fault| fault == LinkFault::NoUdp)
     }
 
+    /// The members whose links to all others are broken. They can send neither copies nor reports.
+    pub(crate) fn mute_members(&self) -> BTreeSet<NodeId> {
+        let mute = self.0.iter().filter(|(_, faults)| {
+            let broken_count = faults.values().filter(|&&it| it == LinkFault::Broken).count();
+            broken_count > 0 && broken_count + 1 == self.0.len()
+        });
+        mute.map(|(&node, _)| node).collect()
+    }
+
     /// The rank of a node as the leader of these voters.
     pub(crate) fn rank(&self, node: NodeId, voters: &BTreeSet<NodeId>) -> LinkRank {
         let defects = |failing: &[LinkFault]| {

@@ -19,6 +19,7 @@ use super::answer::{self, Answer, TIMEOUT};
 use super::{ended, listed, next_generation, node_name};
 use crate::control::context::ControlContext;
 use crate::control::join_list::Addresses;
+use crate::control::links;
 use crate::control::maintenance;
 use crate::peer::request::CallError;
 
@@ -148,7 +149,8 @@ impl Answers {
     }
 
     fn evidence(&self, core: &ControlContext, map: &ClusterMap) -> Evidence {
-        let mut evidence = Evidence::default();
+        let mute = links::graph(core, map).mute_members();
+        let mut evidence = Evidence { mute, ..Evidence::default() };
         for (&addr, answer) in &self.by_address {
             evidence.ended.extend(answer.predecessors(map, addr));
             if answer.is_foreign(map) {
