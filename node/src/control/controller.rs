@@ -182,6 +182,24 @@ fn interval(core: &ControlContext, normal: Duration) -> Duration {
     if is_creating { normal / 5 } else { normal }
 }
 
+/// The groups that hold their writes, and have a leader. A mute one cannot report that.
+fn held_groups(
+    map: &ClusterMap,
+    has_report: impl Fn(GroupId) -> bool,
+    mute: &BTreeSet<NodeId>,
+) -> BTreeSet<GroupId> {
+    let is_mute = |group| map.recovering_replica(group).is_some_and(|it| mute.contains(&it.node));
+    let groups = map.groups().map(|(group, ..)| group);
+    groups.filter(|&it| map.holds_writes(it) && (has_report(it) || is_mute(it))).collect()
+}
+
+/// The other nodes of these that do not answer on their peer connection.
+fn disconnected(core: &ControlContext, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    let peers = &core.shared.peers;
+    let is_connected = |node| peers.is_connected(node) && !peers.is_unresponsive(node);
+    nodes.iter().copied().filter(|&it| it != core.shared.node && !is_connected(it)).collect()
+}
+
 async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembers) {
     let view = Arc::clone(&core.partitions.views.borrow());
     let mut alive: BTreeSet<_> = view.alive.keys().copied().collect();
@@ -202,28 +220,16 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             core.leader_reports.record_epoch(node, live.meta.epoch);
         }
         let known = core.leader_reports.known_members(&map);
-        let is_connected =
-            |node| core.shared.peers.is_connected(node) && !core.shared.peers.is_unresponsive(node);
-        let disconnected = alive
-            .iter()
-            .copied()
-            .filter(|&it| it != core.shared.node && !is_connected(it))
-            .collect();
         let links = links::graph(core, &map);
         let failed_disks = health::members_with_failed_disks(core);
         let silent = &unseen.unseen_for(SILENT_AFTER) - &core.recovery.returning.lock();
         let unable = &failed_disks | &silent;
         let mute = links.mute_members();
-        let has_leader = |group| {
-            reports.contains_key(&group)
-                || map.recovering_replica(group).is_some_and(|it| mute.contains(&it.node))
-        };
-        let groups = map.groups().map(|(group, ..)| group);
-        let held = groups.filter(|&it| map.holds_writes(it) && has_leader(it)).collect();
+        let held = held_groups(&map, |group| reports.contains_key(&group), &mute);
         let observed = Observed {
             alive: alive.clone(),
             known,
-            disconnected,
+            disconnected: disconnected(core, &alive),
             mute,
             has_broken_links: !links.is_complete(),
             unreachable: links.links_with(LinkFault::Broken).collect(),
