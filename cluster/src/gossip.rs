@@ -81,6 +81,7 @@ impl GossipConfig {
 pub struct Gossip {
     handle: Arc<ChitchatHandle>,
     published: Arc<Published>,
+    last_published: Mutex<Option<NodeMeta>>,
     views: watch::Receiver<Arc<View>>,
     tunneled: mpsc::Sender<Tunneled>,
     watcher_task: JoinHandle<()>,
@@ -191,6 +192,7 @@ impl Gossip {
         Ok(Self {
             handle,
             published,
+            last_published: Mutex::default(),
             views,
             tunneled,
             watcher_task,
@@ -204,8 +206,12 @@ impl Gossip {
     ///
     /// A new leadership is pushed to the peers at once: those without a replica would send clients to the old leader.
     pub fn publish(&self, meta: &NodeMeta) {
-        *self.published.meta.lock() = Some(meta.clone());
-        self.published.changed.notify_one();
+        let mut last = self.last_published.lock();
+        if last.as_ref() != Some(meta) {
+            *last = Some(meta.clone());
+            *self.published.meta.lock() = Some(meta.clone());
+            self.published.changed.notify_one();
+        }
     }
 
     /// The nodes that seem alive; updated on every change.
@@ -305,9 +311,16 @@ struct Watcher {
     failure_detector: FailureDetector<ChitchatId>,
     /// An answer on these connections outweighs the silence of gossip.
     peers: Option<Peers>,
-    /// Latest valid metadata of each process, and the time of its last change.
-    last_meta: BTreeMap<ChitchatId, (NodeMeta, Instant)>,
+    last_meta: BTreeMap<ChitchatId, ParsedMeta>,
     views: watch::Sender<Arc<View>>,
+}
+
+/// The latest valid metadata of a process.
+struct ParsedMeta {
+    meta: NodeMeta,
+    changed: Instant,
+    /// The version of its texts in chitchat.
+    version: u64,
 }
 
 impl Watcher {
@@ -410,14 +423,14 @@ impl Watcher {
         state: &NodeState,
         now: Instant,
     ) -> Option<(NodeMeta, Instant)> {
-        if let Some(meta) = NodeMeta::parse(|key| state.get(key.name())) {
-            let changed = match self.last_meta.get(id) {
-                Some((last, changed)) if *last == meta => *changed,
-                _ => now,
-            };
-            self.last_meta.insert(id.clone(), (meta, changed));
+        let (last, version) = (self.last_meta.get(id), state.max_version());
+        if last.is_none_or(|it| it.version != version)
+            && let Some(meta) = NodeMeta::parse(|key| state.get(key.name()))
+        {
+            let changed = last.filter(|it| it.meta == meta).map_or(now, |it| it.changed);
+            self.last_meta.insert(id.clone(), ParsedMeta { meta, changed, version });
         }
-        self.last_meta.get(id).cloned()
+        self.last_meta.get(id).map(|it| (it.meta.clone(), it.changed))
     }
 }
 

@@ -9,13 +9,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chitchat::transport::{Socket, Transport};
-use chitchat::{Chitchat, ChitchatId, ChitchatMessage, Deserializable, Serializable};
+use chitchat::{Chitchat, ChitchatId, ChitchatMessage, Serializable};
 use parking_lot::Mutex;
 use tracing::{debug, warn};
 
 use crate::Datagrams;
 use crate::gossip_tunnel::{ReplyPath, Tunnel};
-use crate::gossip_validation::{PROCESSES_COUNT_MAX, validate};
+use crate::gossip_validation::{PROCESSES_COUNT_MAX, decode, is_empty_ack, validate};
 use crate::log_limiter::LogLimiter;
 use crate::seal::{Encryptor, Seal};
 
@@ -113,6 +113,9 @@ impl Socket for GossipSocket {
         Box::pin(async move {
             self.plain.clear();
             message.serialize(&mut self.plain);
+            if is_empty_ack(&self.plain) {
+                return Ok(());
+            }
             match self.encryption.as_mut().filter(|it| (it.is_allowed)()) {
                 Some(encryption) => encryption.encryptor.seal(&self.plain, &mut self.sealed),
                 None => self.seal.seal(&self.plain, &mut self.sealed),
@@ -195,7 +198,7 @@ impl GossipSocket {
                 return Err("too many node processes in gossip".to_owned());
             }
         }
-        ChitchatMessage::deserialize(&mut &payload[..]).map_err(|error| error.to_string())
+        decode(&payload).map_err(|error| error.to_string())
     }
 
     fn warn(&self, from: SocketAddr, reason: &str) {

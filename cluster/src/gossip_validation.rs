@@ -5,7 +5,7 @@
 //! 0.11 (`message.rs`, `digest.rs`, `delta.rs`, `serialize.rs`), little endian.
 
 use bytes::Buf;
-use chitchat::{ChitchatId, Deserializable};
+use chitchat::{ChitchatId, ChitchatMessage, Deserializable};
 
 /// Maximum number of processes that gossip remembers. A digest lists all of them and must fit into a
 /// datagram.
@@ -28,6 +28,9 @@ const COUNT_MAX: u64 = 1 << 62;
 
 const MAGIC: u16 = 45_139;
 const VERSION: u8 = 0;
+const SYN_ACK: u8 = 1;
+const ACK: u8 = 2;
+const END_OF_BLOCKS: u8 = 0;
 
 /// Reason why a message is not passed to chitchat.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
@@ -65,18 +68,34 @@ pub(crate) fn validate(
     match input.try_get_u8()? {
         // Syn: a digest and the cluster.
         0 => take_digest(&mut input),
-        // SynAck: a digest and a delta.
-        1 => {
+        // A digest and a delta.
+        SYN_ACK => {
             let ids = take_digest(&mut input)?;
             check_delta(input, own)?;
             Ok(ids)
         }
-        // Ack: a delta.
-        2 => check_delta(input, own).map(|()| Vec::new()),
+        ACK => check_delta(input, own).map(|()| Vec::new()),
         // BadCluster: nothing.
         3 => Ok(Vec::new()),
         _ => Err(InvalidGossip::Kind),
     }
+}
+
+/// Decodes a valid message. chitchat clears a buffer of 64 KiB for each delta, but nearly all are empty.
+pub(crate) fn decode(mut message: &[u8]) -> anyhow::Result<ChitchatMessage> {
+    if let [_, _, _, SYN_ACK, rest @ ..] = message
+        && let mut rest = rest
+        && let digest = Deserializable::deserialize(&mut rest)?
+        && rest == [END_OF_BLOCKS]
+    {
+        return Ok(ChitchatMessage::SynAck { digest, delta: Default::default() });
+    }
+    ChitchatMessage::deserialize(&mut message)
+}
+
+/// Returns true for the last message of an exchange, if it has no news.
+pub(crate) fn is_empty_ack(message: &[u8]) -> bool {
+    matches!(message, [_, _, _, ACK, END_OF_BLOCKS])
 }
 
 fn take_digest(input: &mut &[u8]) -> Result<Vec<ChitchatId>, InvalidGossip> {
@@ -141,10 +160,10 @@ fn check_delta(input: &[u8], own: &ChitchatId) -> Result<(), InvalidGossip> {
 /// Decompresses a stream of blocks, each of them compressed or not.
 fn unpack(mut input: &[u8]) -> Result<Vec<u8>, InvalidGossip> {
     let mut unpacked = Vec::new();
-    let mut block = vec![0; BLOCK_BYTES_MAX];
+    let mut block = Vec::new();
     loop {
         let kind = input.try_get_u8()?;
-        if kind == 0 {
+        if kind == END_OF_BLOCKS {
             return Ok(unpacked);
         }
         let len = usize::from(input.try_get_u16_le()?);
@@ -152,6 +171,7 @@ fn unpack(mut input: &[u8]) -> Result<Vec<u8>, InvalidGossip> {
         input = rest;
         match kind {
             1 => {
+                block.resize(BLOCK_BYTES_MAX, 0);
                 let len = zstd::bulk::decompress_to_buffer(packed, &mut block[..]);
                 unpacked.extend_from_slice(&block[..len.map_err(|_| InvalidGossip::Size)?]);
             }
