@@ -4,6 +4,7 @@
 
 mod patches;
 
+use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
@@ -42,7 +43,27 @@ fn main() -> Result {
     }
     files.retain(|file| file.extension().is_some_and(|extension| extension == "c"));
     files.sort();
-    compile(&files)
+    compile(&join_core(files, &changed.join("core.c"))?)
+}
+
+/// Replaces the files of the interpreter by one that includes them, so that the compiler can inline calls between them.
+fn join_core(files: Vec<PathBuf>, core: &Path) -> Result<Vec<PathBuf>> {
+    // A macro of Lua has the name of a function in this header.
+    let mut text = "#include <stdio.h>\n#define luaall_c\n".to_owned();
+    let mut joined = vec![core.to_owned()];
+    for file in files {
+        if fs::read_to_string(&file)?.contains("#define LUA_CORE") {
+            writeln!(
+                text,
+                "#include \"{}\"",
+                file.file_name().ok_or("a file has no name")?.display()
+            )?;
+        } else {
+            joined.push(file);
+        }
+    }
+    fs::write(core, text)?;
+    Ok(joined)
 }
 
 /// Returns the folder with the sources of Lua.

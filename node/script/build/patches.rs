@@ -45,6 +45,22 @@ pub(crate) const ALL: &[Patch] = &[
         new: "int temp = memcmp(l, r, ll < lr ? ll : lr);
               if (temp == 0) return (ll > lr) - (ll < lr);",
     },
+    // Each global name is looked up in a proxy, its metatable and its target. Only this lookup is inlined.
+    Patch {
+        file: "lvm.c",
+        old: "luaH_get(h, key); /* do a primitive get */",
+        new: "ttisstring(key) ? luaH_getstr(h, rawtsvalue(key)) : luaH_get(h, key);",
+    },
+    // For `Stack::may_have_fields`.
+    Patch {
+        file: "lapi.c",
+        old: "LUA_API size_t lua_objlen",
+        new: "LUA_API int lua_mayhavefields (lua_State *L, int idx) {
+                const Table *table = hvalue(index2adr(L, idx));
+                return table->lsizenode > 0 || !ttisnil(gval(table->node));
+              }
+              LUA_API size_t lua_objlen",
+    },
     // Lua joins two lists of jumps at the end of the first one, so the parser needs quadratic time for a
     // chain of `and`, `or`, `elseif` or `break`. The order is irrelevant, so the shorter list goes first.
     Patch {

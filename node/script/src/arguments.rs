@@ -185,7 +185,7 @@ impl<'a> Stack<'a> {
 
     /// Replaces the top value with `{[name] = value}`.
     pub(crate) fn wrap_in_table(&mut self, name: &str) -> Result<Index> {
-        let table = self.push_table(0)? - 1;
+        let table = self.push_wrapper()? - 1;
         self.insert(table);
         self.set_field(table, name)?;
         Ok(table)

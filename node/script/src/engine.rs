@@ -215,7 +215,7 @@ impl Cache {
 fn register(stack: &mut Stack<'_>, chunk: Index) -> Result<Vec<FunctionInfo>> {
     let callbacks = stack.push_table(0)?;
     stack.push_copy(callbacks)?;
-    stack.store(Stored::Callbacks)?;
+    stack.store(Stored::Callbacks);
     sandbox::expose(stack, Stored::LoadGlobals)?;
     stack.session().registered.replace(Some(Vec::new()));
     let result = stack.push_copy(chunk).and_then(|copy| stack.call(copy, None));
@@ -225,7 +225,7 @@ fn register(stack: &mut Stack<'_>, chunk: Index) -> Result<Vec<FunctionInfo>> {
     }
     sandbox::expose(stack, Stored::Globals)?;
     stack.push_nil()?;
-    stack.store(Stored::Callbacks)?;
+    stack.store(Stored::Callbacks);
     result.map(|()| functions)
 }
 
@@ -248,8 +248,10 @@ fn execute(
     match invocation.program {
         Program::Script(_) => {
             let globals = stack.push_stored(Stored::Globals)?;
-            for (name, strings) in [(b"KEYS", invocation.keys), (b"ARGV", invocation.args)] {
-                stack.push_bytes(name)?;
+            for (name, strings) in
+                [(Stored::KeysName, invocation.keys), (Stored::ArgsName, invocation.args)]
+            {
+                stack.push_stored(name)?;
                 push_strings(stack, strings)?;
                 stack.set(globals)?;
             }

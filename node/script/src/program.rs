@@ -19,11 +19,11 @@ impl ScriptId {
     /// Parses 40 hexadecimal digits in any case.
     #[must_use]
     pub fn parse(hex: &[u8]) -> Option<Self> {
-        let mut bytes = [0; 20];
-        for (index, &digit) in <&[u8; 40]>::try_from(hex).ok()?.iter().enumerate() {
-            bytes[index / 2] = bytes[index / 2] << 4 | char::from(digit).to_digit(16)? as u8;
-        }
-        Some(Self(bytes))
+        // Without branches, so that the compiler converts many digits at once.
+        let hex = <&[u8; 40]>::try_from(hex).ok()?;
+        let is_valid = hex.iter().fold(true, |all, digit| all & digit.is_ascii_hexdigit());
+        let value = |at: usize| ((hex[at] & 15) + 9 * (hex[at] >> 6)) & 15;
+        is_valid.then(|| Self(std::array::from_fn(|at| value(2 * at) << 4 | value(2 * at + 1))))
     }
 }
 

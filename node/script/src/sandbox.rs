@@ -36,24 +36,9 @@ pub(crate) enum Stored {
     Lookup,
     /// The string `__index`. An aborted run cannot create strings.
     IndexName,
-}
-
-impl Stack<'_> {
-    pub(crate) fn push_stored(&mut self, stored: Stored) -> Result<Index> {
-        let registry = self.push_registry()?;
-        self.push_item(registry, stored as i32)?;
-        self.replace(registry);
-        Ok(registry)
-    }
-
-    /// Pops a value into the registry.
-    pub(crate) fn store(&mut self, stored: Stored) -> Result {
-        let registry = self.push_registry()? - 1;
-        self.insert(registry);
-        self.set_item(registry, stored as i32);
-        self.truncate(registry - 1);
-        Ok(())
-    }
+    /// The strings `KEYS` and `ARGV`.
+    KeysName,
+    ArgsName,
 }
 
 pub(crate) fn install(stack: &mut Stack<'_>, error_handler: Native) -> Result {
@@ -85,24 +70,29 @@ pub(crate) fn install(stack: &mut Stack<'_>, error_handler: Native) -> Result {
 fn fill_registry(stack: &mut Stack<'_>, globals: Index, error_handler: Native) -> Result {
     for stored in [Stored::LoadGlobals, Stored::Targets, Stored::Programs] {
         stack.push_table(0)?;
-        stack.store(stored)?;
+        stack.store(stored);
     }
     stack.push_copy(globals)?;
-    stack.store(Stored::Globals)?;
+    stack.store(Stored::Globals);
     stack.push_nil()?;
     stack.capture(error_handler)?;
-    stack.store(Stored::ErrorHandler)?;
+    stack.store(Stored::ErrorHandler);
     stack.push_field(globals, "next")?;
-    stack.store(Stored::Next)?;
+    stack.store(Stored::Next);
     let coroutine = stack.push_field(globals, "coroutine")?;
     stack.push_field(coroutine, "create")?;
-    stack.store(Stored::CreateCoroutine)?;
+    stack.store(Stored::CreateCoroutine);
     stack.load(b"local a, b = ... return a < b", c"=sort")?;
-    stack.store(Stored::LessThan)?;
+    stack.store(Stored::LessThan);
     stack.load(b"local table, key = ... return table[key]", c"=gsub")?;
-    stack.store(Stored::Lookup)?;
-    stack.push_bytes(b"__index")?;
-    stack.store(Stored::IndexName)
+    stack.store(Stored::Lookup);
+    for (stored, name) in
+        [(Stored::IndexName, "__index"), (Stored::KeysName, "KEYS"), (Stored::ArgsName, "ARGV")]
+    {
+        stack.push_bytes(name.as_bytes())?;
+        stack.store(stored);
+    }
+    Ok(())
 }
 
 /// Selects the global variables that programs see. It also works after an abort.

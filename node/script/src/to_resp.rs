@@ -76,7 +76,9 @@ impl Writer<'_> {
             }
             Kind::Table => {
                 let top = stack.top();
-                if !self.scalar(stack, value)? {
+                if !stack.may_have_fields(value) {
+                    self.array(stack, value, depth + 1)?;
+                } else if !self.scalar(stack, value)? {
                     stack.truncate(top);
                     self.aggregate(stack, value, depth + 1)?;
                 }
@@ -159,15 +161,20 @@ impl Writer<'_> {
             let count = stack.each_counted(set, |stack, key, _| self.value(stack, key, depth))?;
             return self.insert_header(stack, start, |out| out.set(count));
         }
+        self.array(stack, table, depth)
+    }
+
+    fn array(&mut self, stack: &mut Stack<'_>, table: Index, depth: usize) -> Result {
+        let top = stack.top();
         let mut count = 0;
         while !stack.is_absent(stack.push_item(table, count + 1)?) {
             stack.budget().charge(1)?;
-            stack.truncate(set);
+            stack.truncate(top);
             count += 1;
         }
         self.encoder().array(count as usize);
         for position in 1..=count {
-            stack.truncate(set);
+            stack.truncate(top);
             let item = stack.push_item(table, position)?;
             self.value(stack, item, depth)?;
         }

@@ -25,6 +25,7 @@ use crate::Host;
 use crate::api::Session;
 use crate::arguments::{Fault, Frame, Index, Kind, Native, Result, Return};
 use crate::budget::Budget;
+use crate::sandbox::Stored;
 
 /// Smaller blocks are never refused, because Lua allocates some error messages outside of protected calls.
 const REFUSED_BYTES_MIN: usize = 1024;
@@ -195,6 +196,12 @@ impl<'a> Stack<'a> {
         unsafe { ffi::lua_objlen(self.state, table) }
     }
 
+    /// Returns false if all keys of a table are certainly positions.
+    pub(crate) fn may_have_fields(&self, table: Index) -> bool {
+        assert_eq!(self.kind(table), Kind::Table);
+        unsafe { lua_mayhavefields(self.state, table) != 0 }
+    }
+
     pub(crate) fn truncate(&mut self, top: Index) {
         self.operands(self.top() - top);
         unsafe { ffi::lua_settop(self.state, top) }
@@ -252,6 +259,12 @@ impl<'a> Stack<'a> {
         self.push(|state| unsafe { ffi::lua_createtable(state, items_count as c_int, 0) })
     }
 
+    /// Pushes a table with room for one field.
+    pub(crate) fn push_wrapper(&self) -> Result<Index> {
+        self.budget().admit(0)?;
+        self.push(|state| unsafe { ffi::lua_createtable(state, 0, 1) })
+    }
+
     pub(crate) fn push_copy(&self, index: Index) -> Result<Index> {
         assert!(self.has(index));
         self.push(|state| unsafe { ffi::lua_pushvalue(state, index) })
@@ -268,8 +281,16 @@ impl<'a> Stack<'a> {
         unsafe { ffi::lua_replace(self.state, ffi::LUA_GLOBALSINDEX) }
     }
 
-    pub(crate) fn push_registry(&self) -> Result<Index> {
-        self.push(|state| unsafe { ffi::lua_pushvalue(state, ffi::LUA_REGISTRYINDEX) })
+    pub(crate) fn push_stored(&self, stored: Stored) -> Result<Index> {
+        self.push(|state| unsafe {
+            ffi::lua_rawgeti_(state, ffi::LUA_REGISTRYINDEX, stored as i32)
+        })
+    }
+
+    /// Pops a value into the registry.
+    pub(crate) fn store(&mut self, stored: Stored) {
+        self.operands(1);
+        unsafe { ffi::lua_rawseti_(self.state, ffi::LUA_REGISTRYINDEX, stored as i32) }
     }
 
     /// Replaces the top value with a function that has captured it.
@@ -449,6 +470,8 @@ impl<'a> Stack<'a> {
 unsafe extern "C" {
     /// Passes on the depth of C calls, which Lua limits.
     fn lua_setlevel(from: *mut lua_State, to: *mut lua_State);
+    /// From `build/patches.rs`.
+    fn lua_mayhavefields(state: *mut lua_State, table: c_int) -> c_int;
 }
 
 type Reader<'a> = (slice::Chunks<'a, u8>, &'a Budget);
