@@ -410,11 +410,11 @@ impl Decoder {
 
 /// The first four words of the command at the start of `bytes`, and the length of that command. Missing words are
 /// empty. For looking ahead: it checks less than a [`Decoder`], and returns `None` unless the command is complete and
-/// has 1 to 7 arguments.
+/// has at most 32 words.
 #[must_use]
 #[inline]
 pub fn peek_words(bytes: &[u8]) -> Option<([&[u8]; 4], usize)> {
-    let (words_count @ 2..=8, mut end) = short_header(bytes)? else { return None };
+    let (words_count @ 1..=32, mut end) = short_header(bytes)? else { return None };
     let mut words = [&bytes[..0]; 4];
     for index in 0..words_count as usize {
         let (length, header_bytes) = short_header(bytes.get(end..)?)?;
@@ -534,7 +534,7 @@ mod tests {
         let set = b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2\r\nvv\r\n";
         assert_eq!(peek_words(&set.repeat(2)), Some(([&b"SET"[..], b"k", b"vv", b""], set.len())));
         assert!((0..set.len()).all(|end| peek_words(&set[..end]).is_none()));
-        assert_eq!(peek_words(b"*1\r\n$4\r\nPING\r\n"), None);
+        assert_eq!(peek_words(b"*1\r\n$4\r\nPING\r\n"), Some(([&b"PING"[..], b"", b"", b""], 14)));
     }
 
     #[test]

@@ -44,8 +44,7 @@ pub(crate) fn prefetch_for_clients(
     }
 }
 
-/// Prefetches for the next [`PREFETCH_KEYS_MAX`] requests. The first argument of most commands is a key; a wrong guess is
-/// harmless.
+/// Prefetches for the next [`PREFETCH_KEYS_MAX`] requests. A wrong guess of a key is harmless.
 fn prefetch<'r>(
     core: &ServerContext,
     routes: &RoutingTable,
@@ -54,7 +53,9 @@ fn prefetch<'r>(
     let mut keys = [None; PREFETCH_KEYS_MAX];
     let mut partitions = [None; PREFETCH_KEYS_MAX];
     let mut previous = None;
-    for (located, (database, words @ [_, key, ..])) in keys.iter_mut().zip(requests) {
+    let requests = requests.filter(|(_, words)| !words[1].is_empty());
+    for (located, (database, words)) in keys.iter_mut().zip(requests) {
+        let key = key_in(words);
         if key.len() > KEY_BYTES_MAX {
             continue;
         }
@@ -84,6 +85,14 @@ fn prefetch<'r>(
 /// Compares the last bytes first, because keys often differ only there.
 fn is_equal(key: &[u8], other: &[u8]) -> bool {
     key.last() == other.last() && key == other
+}
+
+/// The word that is probably a key: the first argument, or the third one of `EVAL` and `FCALL`.
+fn key_in(words: [&[u8]; 4]) -> &[u8] {
+    match words[0] {
+        [b'E' | b'e', b'V' | b'v', ..] | [b'F' | b'f', b'C' | b'c', ..] => words[3],
+        _ => words[1],
+    }
 }
 
 /// The word that is probably a field or a member: the one after the key, or after the score of a sorted set command.
