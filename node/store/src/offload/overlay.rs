@@ -7,18 +7,16 @@
 //! pending writes to databases. Rejected: writing to the store and undoing it, which needs the store locked for the
 //! whole script.
 
-use std::collections::HashMap;
-
 use scatterhoard_ring::Slot;
 
+use super::copied_keys::{CopiedKeys, KeyChanges};
 use crate::collection::tree::Tree;
 use crate::observe::events::RecordedEvents;
-use crate::observe::watch::Change;
 use crate::operation::description::ValueUse;
 use crate::snapshot::encode_item;
 use crate::store::EntryScope;
 use crate::table::access::Counting;
-use crate::table::item::{Item, ItemParts, ItemValue, size_class};
+use crate::table::item::{Item, ItemParts, ItemValue};
 use crate::table::key_hash::KeyHash;
 use crate::table::reader::{Reader, Tables};
 use crate::table::slot_table::SlotTable;
@@ -35,23 +33,14 @@ const IMAGE_BYTES_MIN: usize = 8 << 20;
 #[error("the collection is too large for a log entry")]
 pub struct ImageTooLarge;
 
-/// The changes that an overlay has made to one key.
-#[derive(Clone, Copy)]
-struct KeyChanges {
-    last_step: usize,
-    strongest: Change,
-}
-
 /// The state of a store after the first steps of its next log entry. All methods need the same store, which must
 /// not apply an entry in between, and keys of its slots.
 pub struct Overlay {
     table: SlotTable,
     /// The keys for which `table` replaces the store, each with its changes.
-    keys: HashMap<Box<[u8]>, Option<KeyChanges>>,
+    keys: CopiedKeys,
     /// True if `table` replaces the store for all keys.
     is_flushed: bool,
-    /// Memory of `keys`.
-    keys_bytes: usize,
     /// Memory of the trees at the time of their copy, which shares their nodes.
     shared_bytes: usize,
     /// Cost of the writes to collections: see [`Write::work_bytes`].
@@ -84,9 +73,8 @@ impl Overlay {
     fn in_scope(store: &Store, scope: EntryScope) -> Self {
         Self {
             table: SlotTable::new(store.seed),
-            keys: HashMap::new(),
+            keys: CopiedKeys::default(),
             is_flushed: false,
-            keys_bytes: 0,
             shared_bytes: 0,
             work_bytes: 0,
             scope,
@@ -123,7 +111,7 @@ impl Overlay {
     /// Memory of the copies, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.table_bytes().saturating_sub(self.shared_bytes) + self.keys_bytes
+        self.table_bytes().saturating_sub(self.shared_bytes) + self.keys.bytes()
     }
 
     fn table_bytes(&self) -> usize {
@@ -159,20 +147,18 @@ impl Overlay {
 
     /// Copies a key from the store. Must be called for each key of a write, directly before [`Self::write`].
     pub fn prepare(&mut self, store: &Store, key: &[u8], write: &Write<'_>) {
-        if self.keys.contains_key(key) {
+        let hash = KeyHash::new(key, self.seed);
+        if !self.keys.insert(hash, key) || self.is_flushed {
             return;
         }
-        let needs_value = write.describe().value != ValueUse::Ignored;
-        let copy = self.reader(store).find(key).map(|item| {
-            let value = if needs_value { item.parts().value } else { ItemValue::Plain(b"") };
-            Item::new(ItemParts { value, ..item.parts() })
-        });
-        if let Some(copy) = copy {
-            self.shared_bytes += copy.tree().map_or(0, Tree::bytes);
-            self.table.insert(KeyHash::new(key, self.seed), copy);
+        let reader = store.reader(Tables::Store(store), self.scope.stamp);
+        let Some(mut parts) = reader.find(key).map(Item::parts) else { return };
+        if write.describe().value == ValueUse::Ignored {
+            parts.value = ItemValue::Plain(b"");
         }
-        self.keys.insert(key.into(), None);
-        self.keys_bytes += size_class(key.len()) + size_of::<(Box<[u8]>, Option<KeyChanges>)>();
+        let copy = Item::new(parts);
+        self.shared_bytes += copy.tree().map_or(0, Tree::bytes);
+        self.table.insert(hash, copy);
     }
 
     /// Executes a write as the step with this index, and returns the reply that it will have in the store. A write
@@ -183,11 +169,8 @@ impl Overlay {
     pub fn write(&mut self, write: &Write<'_>, step: usize) -> Reply<'static> {
         assert!(Self::supports(write), "callers reject other writes");
         let table_bytes = self.table_bytes();
-        let mut on_change = |key: &[u8], _, change: Change| {
-            let changes = self.keys.get_mut(key).expect("each key of a write is prepared");
-            let strongest = changes.map_or(change, |it| it.strongest.max(change));
-            *changes = Some(KeyChanges { last_step: step, strongest });
-        };
+        let mut on_change =
+            |key: &[u8], hash, change| self.keys.record_change(hash, key, step, change);
         let (settings, events) =
             ((self.seed, self.value_bytes_max), &mut RecordedEvents::default());
         let scope = self.scope.of_step(step as u64);
@@ -208,7 +191,7 @@ impl Overlay {
     }
 
     fn changes_of(&self, key: &[u8]) -> Option<KeyChanges> {
-        *self.keys.get(key)?
+        self.keys.changes_of(KeyHash::new(key, self.seed), key)
     }
 
     /// Upper bound of the image of the copy of a key, if that is a large collection; otherwise 0.
@@ -281,7 +264,7 @@ impl Overlay {
         };
         let others_count = match self.is_flushed {
             true => 0,
-            false => store.keys_count() - self.keys.keys().filter(|key| is_counted(key)).count(),
+            false => store.keys_count() - self.keys.iter().filter(|key| is_counted(key)).count(),
         };
         others_count + self.table.usage().keys_count
     }
@@ -328,7 +311,8 @@ impl Overlay {
 
     /// The table of the copies, if it replaces the store for this key.
     pub(crate) fn table_of(&self, key: &[u8]) -> Option<&SlotTable> {
-        (self.is_flushed || self.keys.contains_key(key)).then_some(&self.table)
+        (self.is_flushed || self.keys.contains(KeyHash::new(key, self.seed), key))
+            .then_some(&self.table)
     }
 
     fn is_in_store(&self, store: &Store, key: &[u8]) -> bool {
