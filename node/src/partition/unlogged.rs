@@ -26,11 +26,11 @@ impl Partition {
         self.group.sole_after().is_some_and(|index| store.applied_index() > index)
     }
 
-    /// Executes a write of about this size at once. `None`: it was not executed, and must be queued.
+    /// Executes a write of about this size at once. Without a slot, it is divided by its keys. `None`: it was not executed, and must be queued.
     pub(crate) fn write_unlogged(
         &self,
         core: &PartitionContext,
-        (slot, admitted): (Slot, &Admitted<'_, '_>),
+        (slot, admitted): (Option<Slot>, &Admitted<'_, '_>),
         (fence, now): (Option<&Fence>, Instant),
         bytes: usize,
     ) -> Option<Reply<'static>> {
@@ -64,7 +64,10 @@ impl Partition {
             store.skip_receipts(fence.request.time);
         }
         let time = self.time(now);
-        let reply = self.change(&mut store, |store| store.write_unlogged(slot, write, time));
+        let reply = self.change(&mut store, |store| match slot {
+            Some(slot) => store.write_unlogged(slot, write, time),
+            None => store.write_unlogged_across_slots(write, time),
+        });
         Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
     }
 

@@ -6,7 +6,7 @@
 use scatterhoard_ring::Slot;
 
 use crate::store::EntryScope;
-use crate::{CorruptEntry, EntryVersion, LogEntry, Reply, Store, UnixMillis, Write};
+use crate::{CorruptEntry, EntryVersion, LogEntry, Reply, Store, UnixMillis, Write, keys_of_write};
 
 impl Store {
     /// Index of the last applied log entry.
@@ -48,6 +48,26 @@ impl Store {
         self.record_removed_keys(scope.stamp, write, &reply);
         self.mark_touched(scope);
         Ok(reply)
+    }
+
+    /// As [`Self::write_unlogged`], for a write with keys in any slots of the store. Each key is one step.
+    ///
+    /// # Errors
+    /// As [`Self::apply`], or the write has no [division](Write::division).
+    pub fn write_unlogged_across_slots(
+        &mut self,
+        write: &Write<'_>,
+        now: UnixMillis,
+    ) -> Result<Reply<'static>, CorruptEntry> {
+        let parts = write.division().ok_or(CorruptEntry("a step with several slots"))?.slices(1);
+        let mut whole = Reply::Ok;
+        for (key, part) in keys_of_write(write).zip(&parts) {
+            whole = match (whole, self.write_unlogged(Slot::for_key(key), part, now)?) {
+                (Reply::Int(sum), Reply::Int(count)) => Reply::Int(sum + count),
+                (_, reply) => reply,
+            };
+        }
+        Ok(whole)
     }
 
     fn unlogged_scope(&mut self, now: UnixMillis, version: EntryVersion) -> EntryScope {

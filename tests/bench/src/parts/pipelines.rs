@@ -198,7 +198,16 @@ pub(super) fn times(setup: &Setup, section: &mut Section) -> anyhow::Result<()> 
     let (names, routes): (Vec<_>, Vec<_>) =
         rows.into_iter().filter_map(|(name, system, route)| Some((name, (system?, route)))).unzip();
     let (only_set, duration) = (Mix::new(100, "SET", &[SET]), setup.seconds(1) / 2);
-    for mix in Mix::all(100) {
+    // The first mix finds hardly any of its keys after a few pipelines.
+    let deletions = [
+        Mix::new(20, "DEL of 3", &["DEL $counter $counter $counter"]),
+        Mix::new(
+            20,
+            "(MSET of 3, DEL of 3)",
+            &["MSET $counter 1 $counter 1 $counter 1", "DEL $same $counter $counter"],
+        ),
+    ];
+    for mix in Mix::all(100).into_iter().chain(deletions) {
         let case = setup.interleave_rows(mix.title.clone(), &names, |row| {
             let (system, route) = routes[row];
             let (address, database) = route.resolve(system)?;
