@@ -3,7 +3,7 @@
 use scatterhoard_resp::Args;
 use scatterhoard_ring::Slot;
 
-use crate::{Command, Glob, keys_of_read, keys_of_write};
+use crate::{Command, Glob, Keys, keys_of_read, keys_of_write};
 
 /// A command that is evaluated by the leader, as one atomic operation.
 #[derive(Clone, Debug, PartialEq)]
@@ -77,7 +77,7 @@ impl<'a> ScriptCall<'a> {
             ProgramName::Sha(_) => ProgramName::Sha(name),
             ProgramName::Function(_) => ProgramName::Function(name),
         };
-        let words = args.iter().skip(args.len() - self.words.len()).collect();
+        let words = args.words_from(args.len() - self.words.len());
         ScriptCall { program, is_read_only: self.is_read_only, words, keys_count: self.keys_count }
     }
 }
@@ -92,12 +92,12 @@ impl AtomicCommand<'_> {
 
 /// The keys of a command that is a part of a transaction.
 #[must_use]
-pub fn keys_in_transaction<'a>(command: &Command<'a>) -> Vec<&'a [u8]> {
+pub fn keys_in_transaction<'r, 'a>(command: &'r Command<'a>) -> Keys<'r, 'a> {
     match command {
-        Command::Read(read) => keys_of_read(read).collect(),
-        Command::Write(write) => keys_of_write(write).collect(),
-        Command::Atomic(AtomicCommand::Script(call)) => call.keys().to_vec(),
-        _ => Vec::new(),
+        Command::Read(read) => keys_of_read(read),
+        Command::Write(write) => keys_of_write(write),
+        Command::Atomic(AtomicCommand::Script(call)) => Keys::listed(call.keys()),
+        _ => Keys::listed(&[]),
     }
 }
 

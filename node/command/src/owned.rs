@@ -4,7 +4,7 @@ use scatterhoard_resp::{Args, OwnedArgs};
 use scatterhoard_store::UnixMillis;
 use self_cell::self_cell;
 
-use crate::{AtomicCommand, Command, CommandError, ScriptCall, parse};
+use crate::{AtomicCommand, Command, CommandError, CommandSpec, ScriptCall, resolve, resolve_name};
 
 type Parsed<'a> = Result<Command<'a>, CommandError>;
 
@@ -17,24 +17,40 @@ self_cell!(
 );
 
 /// A copy of a request, and the result of parsing it.
-pub struct OwnedCommand(Cell);
+pub struct OwnedCommand(Cell, Option<&'static CommandSpec>);
 
 impl OwnedCommand {
     /// The memory of a command without words.
     pub const EMPTY_BYTES: usize = size_of::<(Self, OwnedArgs, Parsed<'_>)>();
 
-    /// Copies and [parses](parse) a request.
+    /// Copies and [parses](crate::parse()) a request.
     #[must_use]
     pub fn parse(args: Args<'_>, now: UnixMillis) -> Self {
-        Self(Cell::new(OwnedArgs::new(args), |owned| parse(owned.args(), now)))
+        match resolve(args) {
+            Ok(spec) => Self::parse_as(spec, args, now),
+            Err(error) => Self(Cell::new(OwnedArgs::new(args), |_| Err(error)), None),
+        }
+    }
+
+    /// The same for a request for which [`resolve`] has returned this entry.
+    #[must_use]
+    pub fn parse_as(spec: &'static CommandSpec, args: Args<'_>, now: UnixMillis) -> Self {
+        Self(Cell::new(OwnedArgs::new(args), |owned| spec.parse(owned.args(), now)), Some(spec))
+    }
+
+    /// Its entry in the command table, as [`resolve_name`] finds it.
+    #[must_use]
+    pub fn spec(&self) -> Option<&'static CommandSpec> {
+        self.1.or_else(|| resolve_name(self.args()))
     }
 
     /// Copies a request that was parsed as this call.
     #[must_use]
     pub fn of_script(args: Args<'_>, call: &ScriptCall<'_>) -> Self {
-        Self(Cell::new(OwnedArgs::new(args), |owned| {
+        let cell = Cell::new(OwnedArgs::new(args), |owned| {
             Ok(Command::Atomic(AtomicCommand::Script(call.with_args(owned.args()))))
-        }))
+        });
+        Self(cell, None)
     }
 
     /// The words of the request.

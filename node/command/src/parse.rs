@@ -160,7 +160,7 @@ impl<'a> Request<'a> {
 
     /// The words from this index on.
     fn words_from(self, first: usize) -> Vec<&'a [u8]> {
-        self.args.iter().skip(first).collect()
+        self.args.words_from(first)
     }
 
     /// Pairs of words from this index on. An odd word at the end is ignored.

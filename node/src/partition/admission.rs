@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_ring::{Feature, Slot};
-use scatterhoard_store::{LoggedStep, Step, Steps, Trim, Write, dump, encode_step};
+use scatterhoard_store::{LoggedStep, Steps, Trim, Write, dump, encode_write};
 
 use super::Partition;
 use super::proposer::ENTRY_BYTES_MAX;
@@ -50,7 +50,7 @@ impl AdmittedSteps {
     pub(crate) fn push(&mut self, slot: Slot, write: Admitted<'_, '_>, bytes: usize) {
         const CAPACITY_MIN: usize = 256;
         self.bytes.reserve(if self.count == 0 { bytes.max(CAPACITY_MIN) } else { bytes });
-        encode_step(&mut self.bytes, &Step { slot, write: write.0.into_owned() });
+        encode_write(&mut self.bytes, slot, write.write());
         self.count += 1;
     }
 

@@ -15,8 +15,8 @@ use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     DetachedKeys, EntryVersion, LogEntry, LoggedStep, MANY_KEYS_COUNT, MoveRecord, OpError,
-    Overlay, Read, Receipt, Reply, SLICE_KEYS_COUNT, Sort, SortPhase, Step, Store, UnixMillis,
-    Write, encode_flush, encode_receipt, encode_step,
+    Overlay, Read, Receipt, Reply, SLICE_KEYS_COUNT, Sort, SortPhase, Store, UnixMillis, Write,
+    encode_flush, encode_receipt, encode_write,
 };
 
 use super::admission::Admitted;
@@ -211,20 +211,19 @@ impl Draft {
         copied_bytes_max: usize,
     ) -> Result<Reply<'static>, NotLogged> {
         let nonce = || self.store.lock().applied_index() << 24 ^ self.steps_count as u64;
-        let write = write.clone().with_nonce(nonce);
+        let random = write.needs_nonce().then(|| write.clone().with_nonce(nonce));
+        let write = random.as_ref().unwrap_or(write);
         let index = self.steps_count;
-        let reply = self.execute(&write, copied_bytes_max).ok_or(NotLogged::TooLarge)?;
-        match split_write(write.clone()) {
-            Ok(Split::Single { slot, op }) if !self.is_too_large_for_a_step(&op) => {
-                self.log_in_slices(slot, op)
+        let reply = self.execute(write, copied_bytes_max).ok_or(NotLogged::TooLarge)?;
+        match slot_of_write(write) {
+            Ok(slot) if !self.is_too_large_for_a_step(write) => self.log_in_slices(slot, write),
+            Err(CrossSlot) if let Ok(Split::Parts { parts, .. }) = split_write(write.clone()) => {
+                parts.iter().for_each(|(slot, part)| self.log_in_slices(*slot, part))
             }
-            Ok(Split::Parts { parts, .. }) => {
-                parts.into_iter().for_each(|(slot, op)| self.log_in_slices(slot, op))
-            }
-            Ok(Split::Single { .. }) | Err(CrossSlot) => {
+            Ok(_) | Err(CrossSlot) => {
                 // So that the size differs, and a rollback restores the overlay, even if nothing is logged.
                 self.weight += KEY_WEIGHT;
-                self.log_effects(&write, index, &reply)?;
+                self.log_effects(write, index, &reply)?;
             }
         }
         Ok(reply)
@@ -241,7 +240,7 @@ impl Draft {
             && let Some(effects) = op.effects(reply)
         {
             for effect in effects {
-                self.log(slot_of_write(&effect).expect("an effect has one key"), effect);
+                self.log(slot_of_write(&effect).expect("an effect has one key"), &effect);
             }
             return Ok(());
         }
@@ -257,7 +256,7 @@ impl Draft {
                 (_, true) => return Err(NotLogged::DuringSnapshot),
                 (_, false) => {
                     // Before the removal of its source.
-                    self.log(Slot::for_key(key), Write::Replace { key, image: &image, cause });
+                    self.log(Slot::for_key(key), &Write::Replace { key, image: &image, cause });
                     logged.insert(key);
                 }
             }
@@ -266,7 +265,7 @@ impl Draft {
             if let Some(image) =
                 self.overlay.image_after(key, index).map_err(|_| NotLogged::TooLarge)?
             {
-                self.log(Slot::for_key(key), Write::Replace { key, image: &image, cause });
+                self.log(Slot::for_key(key), &Write::Replace { key, image: &image, cause });
             }
         }
         Ok(())
@@ -278,7 +277,7 @@ impl Draft {
     }
 
     pub(super) fn close_with(&mut self, key: &[u8], record: MoveRecord) {
-        self.log(Slot::for_key(key), Write::RecordMove { key, record });
+        self.log(Slot::for_key(key), &Write::RecordMove { key, record });
         self.is_closed = true;
     }
 
@@ -341,25 +340,25 @@ impl Draft {
         self.has_slices() && write.has_many_keys() && write.division().is_none()
     }
 
-    fn log_in_slices(&mut self, slot: Slot, write: Write<'_>) {
+    fn log_in_slices(&mut self, slot: Slot, write: &Write<'_>) {
         let is_divided = self.has_slices() && write.has_many_keys();
-        match write.division().filter(|_| is_divided) {
+        match is_divided.then(|| write.division()).flatten() {
             Some(division) => {
-                division.slices(SLICE_KEYS_COUNT).into_iter().for_each(|part| self.log(slot, part));
+                division.slices(SLICE_KEYS_COUNT).iter().for_each(|part| self.log(slot, part));
             }
             None => self.log(slot, write),
         }
     }
 
-    fn log(&mut self, slot: Slot, write: Write<'_>) {
+    fn log(&mut self, slot: Slot, write: &Write<'_>) {
         self.steps_count += 1;
         let unsliced_weight =
             if self.has_slices() { KEY_WEIGHT * MANY_KEYS_COUNT } else { usize::MAX };
-        self.weight += (KEY_WEIGHT * keys_of_write(&write).count())
+        self.weight += (KEY_WEIGHT * keys_of_write(write).count())
             .min(unsliced_weight.saturating_sub(self.weight));
         // Without the estimate for the worst case: the values are known.
-        self.weight += if write.work_bytes() == 0 { weight(&write) } else { 0 };
-        encode_step(&mut self.entry, &Step { slot, write });
+        self.weight += if write.work_bytes() == 0 { weight(write) } else { 0 };
+        encode_write(&mut self.entry, slot, write);
     }
 }
 

@@ -39,7 +39,9 @@ impl LinkedSlots {
     /// Records a write that may depend on other keys, as in a script or transaction.
     pub(crate) fn mark(&self, write: &Write<'_>) {
         for (word, bit) in keys_of_write(write).map(|key| self.place_of(key)) {
-            word.fetch_or(bit, Ordering::Relaxed);
+            if word.load(Ordering::Relaxed) & bit == 0 {
+                word.fetch_or(bit, Ordering::Relaxed);
+            }
         }
     }
 

@@ -391,11 +391,13 @@ fn send_replies(
     for Waiter { steps_count, begins_with_receipt, job, sender, .. } in waiters {
         let own = match &mut replies {
             Ok(replies) => {
-                let receipts_count = usize::from(begins_with_receipt);
-                let own: Vec<_> = replies.take(steps_count).skip(receipts_count).collect();
-                assert!(own.len() + receipts_count == steps_count, "each step must have one reply");
+                assert!(replies.len() >= steps_count, "each step must have one reply");
                 // A job has its own results.
-                Ok(job.map(Job::complete).map_or(own, |()| Vec::new()))
+                let unused_count =
+                    if job.is_some() { steps_count } else { begins_with_receipt.into() };
+                job.into_iter().for_each(Job::complete);
+                replies.take(unused_count).for_each(drop);
+                Ok(replies.take(steps_count - unused_count).collect())
             }
             Err(error) => Err(*error),
         };

@@ -71,6 +71,13 @@ impl<'a> Args<'a> {
         }
     }
 
+    /// The arguments from this index on.
+    #[must_use]
+    #[inline]
+    pub fn words_from(self, first: usize) -> Vec<&'a [u8]> {
+        (first..self.len()).map(|index| self.get(index).unwrap_or_default()).collect()
+    }
+
     /// Iterates over the arguments in order, starting with the command's name.
     #[must_use]
     pub fn iter(self) -> ArgsIter<'a> {
@@ -145,6 +152,9 @@ impl fmt::Debug for Args<'_> {
     }
 }
 
+/// A shorter request is copied at once, with the headers between its arguments.
+const WHOLE_COPY_BYTES_MAX: usize = 1024;
+
 /// A copy of the arguments of one command.
 #[derive(Clone, Debug)]
 pub struct OwnedArgs {
@@ -159,6 +169,12 @@ impl OwnedArgs {
     /// If they have 4 GiB or more, which no decoded request has.
     #[must_use]
     pub fn new(args: Args<'_>) -> Self {
+        if let Source::Ranges { bytes, ranges: ranges @ [.., last] } = args.0
+            && let Some(bytes) = bytes.get(..last.start as usize + last.bytes as usize)
+            && bytes.len() <= WHOLE_COPY_BYTES_MAX
+        {
+            return Self { bytes: bytes.into(), ranges: ranges.into() };
+        }
         let mut bytes = Vec::with_capacity(args.iter().map(<[u8]>::len).sum());
         let mut ranges = Vec::with_capacity(args.len());
         for arg in args {

@@ -41,13 +41,16 @@ impl<'a> Encoder<'a> {
 
     /// A status. Line breaks are replaced with spaces.
     pub fn simple(&mut self, text: &str) {
-        self.line(b'+', format_args!("{text}"));
+        self.line(b'+', |out| out.extend_from_slice(text.as_bytes()));
     }
 
     /// An error: an uppercase code for clients, such as `ERR`, and a text for users. Line breaks are replaced
     /// with spaces.
     pub fn error(&mut self, code: &str, text: impl fmt::Display) {
-        self.line(b'-', format_args!("{code} {text}"));
+        self.line(b'-', |out| {
+            write!(out, "{code} {text}")
+                .expect("a Vec accepts all writes, and the formatted values do not fail");
+        });
     }
 
     /// An integer.
@@ -209,12 +212,10 @@ impl<'a> Encoder<'a> {
         }
     }
 
-    fn line(&mut self, kind: u8, text: fmt::Arguments<'_>) {
+    fn line(&mut self, kind: u8, put_text: impl FnOnce(&mut Vec<u8>)) {
         self.out.push(kind);
         let start = self.out.len();
-        self.out
-            .write_fmt(text)
-            .expect("a Vec accepts all writes, and the formatted values do not fail");
+        put_text(self.out);
         for byte in &mut self.out[start..] {
             if matches!(byte, b'\r' | b'\n') {
                 *byte = b' ';

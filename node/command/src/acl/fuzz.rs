@@ -39,7 +39,7 @@ pub(crate) fn check_keys(args: Args<'_>) {
     let needs = needs_of(spec, args);
     let keys = match spec.parse(args, UnixMillis::default()) {
         Ok(Command::Server(ServerCommand::Migrate(migration))) => migration.keys,
-        Ok(command) => keys_in_transaction(&command),
+        Ok(command) => keys_in_transaction(&command).collect(),
         Err(_) => return,
     };
     for key in keys {

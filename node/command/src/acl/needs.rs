@@ -179,7 +179,6 @@ fn key_needs<'a>(
     let Ok(command) = spec.parse(args, UnixMillis::default()) else { return needs };
     if let Some(KeySpec { access, .. }) = follow_keyword {
         return keys_in_transaction(&command)
-            .into_iter()
             .map(|key| Need::Key(key, rights_for(access)))
             .collect();
     }

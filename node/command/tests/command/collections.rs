@@ -230,6 +230,6 @@ fn scripts_and_transactions_know_the_keys() {
         let request = words(request);
         let args = Args::from(&request);
         assert!(resolve(args).unwrap().is_allowed_in_scripts());
-        assert_eq!(keys_in_transaction(&parse(args, NOW).unwrap()), words(keys));
+        assert_eq!(Vec::from_iter(keys_in_transaction(&parse(args, NOW).unwrap())), words(keys));
     }
 }

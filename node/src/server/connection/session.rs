@@ -277,14 +277,14 @@ impl Session {
             return next;
         }
         if let Command::Transaction(command) = command {
-            return Box::pin(self.serve_transaction(command, range, buffer)).await;
+            return self.serve_transaction(command, range, buffer).await;
         }
         if let Some(timeout) = spec.block_timeout(args) {
             return Box::pin(self.serve_blocking((args, command), timeout, buffer)).await;
         }
         self.batch.round.context.requester = self.control.requester(&command);
         if let Command::Atomic(atomic) = &command {
-            Box::pin(self.serve_atomic((args, atomic), range, buffer)).await;
+            self.serve_atomic((args, atomic), range, buffer).await;
             return NextAction::Continue;
         }
         let request = Request::Command(args, &command);

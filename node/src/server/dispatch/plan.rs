@@ -2,7 +2,7 @@
 
 use scatterhoard_command::{
     Command, CrossSlot, LeaseCommand, keys_in_transaction, keys_of_read, keys_of_write,
-    slot_of_keys, slot_of_read, slot_of_write,
+    slot_of_read, slot_of_write,
 };
 use scatterhoard_ring::{Database, Slot};
 
@@ -86,9 +86,10 @@ fn plan_atomic(request: &JobRequest, database: Database) -> Plan {
     match &request.routing {
         _ if !database.is_sharded() => Plan::Evaluated(Slot::FIRST),
         Some(routing) => Plan::Evaluated(routing.slot),
-        None => match request.keys() {
-            keys if keys.is_empty() => Plan::EvaluatedAnywhere,
-            keys => slot_of_keys(keys.into_iter()).map_or(Plan::CrossSlot, Plan::Evaluated),
-        },
+        None => request
+            .keys()
+            .map(|key| Plan::Evaluated(Slot::for_key(key)))
+            .reduce(|plan, next| if plan == next { plan } else { Plan::CrossSlot })
+            .unwrap_or(Plan::EvaluatedAnywhere),
     }
 }

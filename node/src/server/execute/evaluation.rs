@@ -12,6 +12,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use scatterhoard_command::{AtomicCommand, Command, CommandError, ProgramName, encode_error};
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::Slot;
@@ -66,6 +67,9 @@ const INLINE_WORDS_MAX: usize = 16_384;
 /// A receipt has shorter replies to reads, so that these survive a failover. Longer ones would make the log large.
 const RECORDED_READ_BYTES_MAX: usize = 64;
 
+/// Shorter replies are made in one buffer, and copied. That is cheaper than a buffer for each, which would have to grow.
+const BUFFER_BYTES: usize = 1024;
+
 /// The results of a job that was submitted.
 pub(crate) struct PendingResults(oneshot::Receiver<Vec<CommandResult>>);
 
@@ -90,7 +94,8 @@ pub(crate) fn submit(
         partition: Arc::clone(partition),
         caller: round.context.clone(),
         results: Vec::with_capacity(sequence.len()),
-        sequence: Arc::new(sequence),
+        buffer: Vec::new(),
+        sequence,
         sender,
         messages: Vec::new(),
         commands_counts: Vec::new(),
@@ -105,7 +110,9 @@ struct Evaluation {
     core: Arc<ServerContext>,
     partition: Arc<Partition>,
     caller: RequestContext,
-    sequence: Arc<Sequence>,
+    sequence: Sequence,
+    /// Empty, for the next reply.
+    buffer: Vec<u8>,
     /// The results of the first requests.
     results: Vec<CommandResult>,
     sender: oneshot::Sender<Vec<CommandResult>>,
@@ -146,8 +153,10 @@ impl Evaluation {
         (term, place): (u64, Place),
         may_end_job: bool,
     ) -> Result<CommandResult, Abort> {
-        let (mut reply, protocol) = (Vec::new(), self.caller.protocol);
-        let mut evaluator = Evaluator { may_end_job, ..Evaluator::new(self, draft, term, place) };
+        let (mut reply, protocol) = (std::mem::take(&mut self.buffer), self.caller.protocol);
+        reply.reserve(BUFFER_BYTES);
+        let mut evaluator = Evaluator::new(self, draft, term, place);
+        evaluator.may_end_job = may_end_job;
         evaluator.is_atomic = element.plain_effect().is_none();
         let (result, request) = match element {
             Element::Step(write) => (evaluator.evaluate_step(write, protocol, &mut reply), None),
@@ -166,17 +175,27 @@ impl Evaluation {
         // The run has counted its steps.
         if let Some(request) = request {
             self.commands_counts.extend(slot.map(|slot| (slot, commands_count)));
-            let keys = may_span_slots.then(|| distinct_slots(request.keys().into_iter()));
-            self.commands_counts.extend(keys.into_iter().flatten().map(|slot| (slot, 1)));
+            if may_span_slots {
+                self.commands_counts.extend(distinct_slots(request.keys()).map(|slot| (slot, 1)));
+            }
         }
-        Ok(CommandResult::Encoded(kind, reply.into()))
+        if reply.capacity() > BUFFER_BYTES {
+            return Ok(CommandResult::Encoded(kind, reply.into()));
+        }
+        let copy = Bytes::copy_from_slice(&reply);
+        reply.clear();
+        self.buffer = reply;
+        Ok(CommandResult::Encoded(kind, copy))
     }
-}
 
-impl Job for Evaluation {
-    fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress {
+    fn evaluate_rest(
+        &mut self,
+        sequence: &Sequence,
+        draft: &mut Draft,
+        term: u64,
+        place: Place,
+    ) -> Progress {
         let background_start = (place == Place::Background).then(Instant::now);
-        let sequence = Arc::clone(&self.sequence);
         for element in sequence.iter().skip(self.results.len()) {
             // Such a command is repeated outside of this job, where it has its own limits.
             let may_end_job = !self.results.is_empty() && element.plain_effect().is_some();
@@ -207,6 +226,15 @@ impl Job for Evaluation {
             }
         }
         Progress::Done
+    }
+}
+
+impl Job for Evaluation {
+    fn evaluate(&mut self, draft: &mut Draft, term: u64, place: Place) -> Progress {
+        let sequence = std::mem::take(&mut self.sequence);
+        let progress = self.evaluate_rest(&sequence, draft, term, place);
+        self.sequence = sequence;
+        progress
     }
 
     fn recorded_replies(&self) -> Vec<Option<Cow<'_, [u8]>>> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::{
-    AtomicCommand, Command, OwnedCommand, ProgramName, keys_in_transaction, parse,
+    AtomicCommand, Command, Keys, OwnedCommand, ProgramName, keys_in_transaction, parse,
 };
 use scatterhoard_resp::{Args, Encoder};
 use scatterhoard_ring::Slot;
@@ -136,11 +136,10 @@ impl JobRequest {
         args: Args<'_>,
         command: Option<&AtomicCommand<'_>>,
     ) -> Result<Self, ErrorReply> {
-        let now = core.shared.wall.now();
         let Some(AtomicCommand::Exec { watched, commands: words }) = command else {
             let body = Body::Command(match command {
                 Some(AtomicCommand::Script(call)) => OwnedCommand::of_script(args, call),
-                Some(_) | None => OwnedCommand::parse(args, now),
+                Some(_) | None => OwnedCommand::parse(args, core.shared.wall.now()),
             });
             return Ok(Self {
                 routing: None,
@@ -155,6 +154,7 @@ impl JobRequest {
         share
             .resize(words.len() * OwnedCommand::EMPTY_BYTES)
             .or(Err(ErrorReply::NoClientMemory))?;
+        let now = core.shared.wall.now();
         let mut commands = Vec::with_capacity(words.len());
         for slice in words.chunks(SLICE_COMMANDS_COUNT) {
             if !commands.is_empty() {
@@ -220,11 +220,12 @@ impl JobRequest {
     }
 
     /// The declared keys. A script may use others.
-    pub(crate) fn keys(&self) -> Vec<&[u8]> {
-        match self.single() {
-            Some((_, Command::Atomic(AtomicCommand::Watch { keys }))) => keys.clone(),
-            _ => self.watched_keys().chain(self.commands().flat_map(keys_in_transaction)).collect(),
-        }
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        let is_single = self.single().is_some();
+        self.watched_keys().chain(self.commands().flat_map(move |command| match command {
+            Command::Atomic(AtomicCommand::Watch { keys }) if is_single => Keys::listed(keys),
+            _ => keys_in_transaction(command),
+        }))
     }
 
     /// The scripts and functions that it calls.
@@ -338,7 +339,7 @@ mod tests {
             let mut encoded = Vec::new();
             parsed.encode(&mut Encoder::new(&mut encoded, Protocol::Resp2));
             assert_eq!(encoded, request(&words), "{line}");
-            assert_eq!(parsed.keys().join(&b' '), keys.as_bytes(), "{line}");
+            assert_eq!(Vec::from_iter(parsed.keys()).join(&b' '), keys.as_bytes(), "{line}");
         }
         node.shutdown().await;
     }

@@ -3,9 +3,7 @@
 //! Caches send them as an `MSET` with deadlines, or as an `MGET`. Anything else may rely on atomicity: a divided job queue
 //! would seem to work, and pop jobs without their data.
 
-use scatterhoard_command::{
-    Command, OwnedCommand, keys_in_transaction, resolve_name, slot_of_keys,
-};
+use scatterhoard_command::{Command, OwnedCommand, keys_in_transaction, slot_of_keys};
 use scatterhoard_store::{ExpireCondition, SetCondition, SetReply, Write};
 
 use super::job_request::Body;
@@ -13,7 +11,7 @@ use crate::server::request::Effect;
 
 /// The effect of a command that a plain transaction may have.
 pub(crate) fn effect_of(owned: &OwnedCommand) -> Option<Effect> {
-    let (name, command) = (resolve_name(owned.args())?.name, owned.command().ok()?);
+    let (name, command) = (owned.spec()?.name, owned.command().ok()?);
     match (name, command) {
         ("get" | "mget" | "exists" | "ttl" | "pttl", _) => Some(Effect::Reads),
         ("setex" | "psetex" | "mset" | "del" | "unlink" | "persist", _)

@@ -69,7 +69,12 @@ pub fn encode_seal(out: &mut Vec<u8>, stamp: UnixMillis, attempt: Epoch) {
 
 /// Appends one step to `out`. Other steps may precede or follow it.
 pub fn encode_step(out: &mut Vec<u8>, step: &Step<'_>) {
-    encode_framed(out, step.write.code(), step.slot, |out| step.write.encode_fields(out));
+    encode_write(out, step.slot, &step.write);
+}
+
+/// As [`encode_step`], for a borrowed write.
+pub fn encode_write(out: &mut Vec<u8>, slot: Slot, write: &Write<'_>) {
+    encode_framed(out, write.code(), slot, |out| write.encode_fields(out));
 }
 
 /// Appends a receipt to `out`. It counts as a step, and returns `Ok`.

@@ -141,6 +141,13 @@ impl<'r, 'a> Keys<'r, 'a> {
         Operands::<()>::One(key).keys()
     }
 
+    /// These keys.
+    #[must_use]
+    #[inline]
+    pub fn listed(keys: &'r [&'a [u8]]) -> Self {
+        Operands::<()>::All(keys).keys()
+    }
+
     /// One key, then the others. The operation must have no pairs.
     pub(crate) fn into_parts(self) -> (Option<&'a [u8]>, &'r [&'a [u8]]) {
         (self.first, self.others.as_slice())

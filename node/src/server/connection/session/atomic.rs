@@ -22,7 +22,7 @@ impl Session {
     ) {
         if range.len() >= PREFAULT_BYTES_MIN {
             // Earlier writes do not wait for its copy.
-            self.finish_batch(buffer).await;
+            Box::pin(self.finish_batch(buffer)).await;
         }
         let user = ScriptUser::of(self.control.core(), self.control.client());
         let request = JobRequest::of_atomic(self.control.core(), (args, command), user).await;
@@ -44,7 +44,7 @@ impl Session {
     ) {
         let request = Request::Atomic(request);
         if self.batch.add(request, range.clone()) == Queued::FinishFirst {
-            self.add_to_next_batch(request, range, buffer).await;
+            Box::pin(self.add_to_next_batch(request, range, buffer)).await;
         }
     }
 }

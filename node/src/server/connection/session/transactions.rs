@@ -43,8 +43,13 @@ impl Session {
     }
 
     /// Queues a command after `MULTI`.
-    pub(super) fn queue(&mut self, spec: &CommandSpec, args: Args<'_>, range: Range<usize>) {
-        let owned = OwnedCommand::parse(args, self.batch.round.wall);
+    pub(super) fn queue(
+        &mut self,
+        spec: &'static CommandSpec,
+        args: Args<'_>,
+        range: Range<usize>,
+    ) {
+        let owned = OwnedCommand::parse_as(spec, args, self.batch.round.wall);
         let command = owned.command().ok();
         let selected = self.control.transaction.selected.unwrap_or(self.control.database());
         let database = self.batch.resolve(selected);
@@ -83,9 +88,9 @@ impl Session {
         let keys = database
             .is_sharded()
             .then(|| keys_in_transaction(command))
-            .filter(|it| !it.is_empty())?;
+            .filter(|it| it.clone().next().is_some())?;
         let core = self.control.core();
-        match slot_of_keys(keys.into_iter()) {
+        match slot_of_keys(keys) {
             Err(CrossSlot) => Some(ErrorReply::CrossSlot),
             Ok(_) if self.control.client().origin.in_database(selected) != Origin::Cluster => None,
             Ok(slot) => match core.route(DatabaseSlot { database, slot }) {
@@ -114,7 +119,7 @@ impl Session {
     fn lacks_memory(&self, database: Database, command: &Command<'_>) -> bool {
         let core = self.control.core();
         core.partitions.memory.is_full() && {
-            let slot = keys_in_transaction(command).first().map(|key| Slot::for_key(key));
+            let slot = keys_in_transaction(command).next().map(Slot::for_key);
             let route = core.route(DatabaseSlot { database, slot: slot.unwrap_or(Slot::FIRST) });
             matches!(route, Route::Local(_) | Route::Absent)
         }
@@ -147,7 +152,7 @@ impl Session {
             }
             (TransactionCommand::Exec, true) => {
                 let transaction = std::mem::take(transaction);
-                return Box::pin(self.exec(transaction, range, buffer)).await;
+                return self.exec(transaction, range, buffer).await;
             }
         };
         self.batch.put_ready(range, |out| match &result {
@@ -222,6 +227,17 @@ impl Session {
             self.add_atomic(request, 0..0, buffer).await;
             return NextAction::Continue;
         }
+        Box::pin(self.exec_alone(&transaction, request, database, buffer)).await
+    }
+
+    /// Executes a transaction that needs the session, or another database, after the earlier commands.
+    async fn exec_alone(
+        &mut self,
+        transaction: &Transaction,
+        request: Option<Arc<JobRequest>>,
+        database: Database,
+        buffer: &[u8],
+    ) -> NextAction {
         self.finish_batch(buffer).await;
         self.control.publish_command();
         let (mut replies, before) = (Vec::new(), self.out.len());
@@ -234,7 +250,7 @@ impl Session {
             None => true,
         };
         let next = if is_executed {
-            self.serve_local_commands(&transaction, &replies).await
+            self.serve_local_commands(transaction, &replies).await
         } else {
             self.control.count_error_reply(&replies);
             self.out.extend_from_slice(&replies);

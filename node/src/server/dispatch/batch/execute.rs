@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use futures_util::future::{Either, join_all};
 use scatterhoard_command::CommandSpec;
 use scatterhoard_replication::failpoints::{self, Failpoint};
@@ -23,6 +23,9 @@ use crate::server::request::Effect;
 
 /// Number of commands for which an empty batch keeps its memory.
 const PARTS_KEPT_COUNT_MAX: usize = 256;
+
+/// Ready replies of this size are copied, so that the round keeps its buffer.
+const COPIED_BYTES_MAX: usize = 16 << 10;
 
 /// The replies that the runs do not have.
 pub(super) struct Responses {
@@ -113,6 +116,9 @@ impl Batch {
     pub(super) async fn finish_and_wait(&mut self, buffer: &[u8], out: &mut Vec<u8>) {
         let (mut responses, mut parts) = (self.execute().await, std::mem::take(&mut self.parts));
         for (number, part) in parts.drain(..).enumerate() {
+            if self.put_if_ready(&mut responses, &part, out) {
+                continue;
+            }
             let result = self.result_of(&mut responses, &part);
             let is_whole = part.copy.as_ref().is_none_or(|copy| copy.piece.is_none());
             if self.backlog.is_none() && is_whole && matches!(result.outcome(), Outcome::Done(_)) {
@@ -125,6 +131,23 @@ impl Batch {
             }
         }
         self.parts = parts;
+    }
+
+    /// Appends a short reply that was known before the wait. A [`CommandResult`] would cost more than its command.
+    fn put_if_ready(&mut self, responses: &mut Responses, part: &Part, out: &mut Vec<u8>) -> bool {
+        let (rest, start) = &mut responses.ready;
+        let is_ready = matches!(part.kind, PartKind::Ready)
+            && part.copy.is_none()
+            && self.backlog.is_none()
+            && rest.len() <= COPIED_BYTES_MAX;
+        if is_ready {
+            let reply = &rest[..part.ready_end - *start];
+            out.extend_from_slice(reply);
+            self.count_reply(part.ready_kind, reply, part.spec);
+            rest.advance(reply.len());
+            (*start, self.last_kind) = (part.ready_end, part.ready_kind);
+        }
+        is_ready
     }
 
     /// Starts all runs and requests, and waits for them.
@@ -147,8 +170,8 @@ impl Batch {
             self.guard.release();
             self.has_long_replies = combined::are_long(&forwarded).unwrap_or(self.has_long_replies);
         }
-        let ready = if self.round.ready.is_empty() {
-            Bytes::new()
+        let ready = if self.round.ready.len() <= COPIED_BYTES_MAX {
+            Bytes::copy_from_slice(&self.round.ready)
         } else {
             std::mem::take(&mut self.round.ready).into()
         };

@@ -108,13 +108,13 @@ impl Batch {
             let keys = job.commands().flat_map(keys_in_transaction);
             self.guard.add_keys(self.lanes[lane].partition, keys);
         } else if job.divided_effect.is_none() && job.effect() == Effect::Writes {
-            let first_slot = || job.keys().first().map(|key| Slot::for_key(key));
+            let first_slot = || job.keys().next().map(Slot::for_key);
             self.guard.add_slot(self.lanes[lane].partition, first_slot);
         }
         let scripts = &self.round.core.scripts;
         scripts.load_sources(job);
         let needs_route =
-            self.role == Role::Retry || self.database.is_sharded() && job.keys().is_empty();
+            self.role == Role::Retry || self.database.is_sharded() && job.keys().next().is_none();
         let sources = (needs_route && job.may_be_routed()).then(|| scripts.named_by(job));
         self.forward(lane, (job.effect(), false), Some(job), |out| match sources {
             Some(scripts) => job.encode_routed(slot, scripts.iter().map(|it| it.source()), out),

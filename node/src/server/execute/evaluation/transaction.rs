@@ -1,6 +1,6 @@
 //! The leader's part of `WATCH` and `EXEC`. The connection's part is in [`crate::server::commands::transaction`].
 
-use scatterhoard_command::{OwnedCommand, resolve_name};
+use scatterhoard_command::OwnedCommand;
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::Watch;
 
@@ -44,7 +44,7 @@ impl Evaluator<'_> {
         if !self.admit_keys(watched.iter().map(|it| &it.key[..]), &mut reply)? {
             return Ok(());
         }
-        let specs = commands.iter().filter_map(|it| resolve_name(it.args()));
+        let specs = commands.iter().filter_map(OwnedCommand::spec);
         let needs_memory =
             specs.filter(|spec| spec.is_write()).map(|spec| spec.needs_memory()).max();
         if let Some(error) =
