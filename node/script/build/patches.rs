@@ -13,23 +13,52 @@ pub(crate) struct Patch {
 pub(crate) const ALL: &[Patch] = &[
     // As in Redis, `[[` may occur in a long string or comment.
     Patch { file: "luaconf.h", old: "#define LUA_COMPAT_LSTR", new: "#define UNUSED_COMPAT_LSTR" },
-    // Lua hashes about 32 bytes of a string, so strings that differ in others take quadratic time. Redis
-    // hashes all bytes, one by one. So does this for the last 1,024, which gives the keys of a table the
-    // order that they have in Redis. Earlier bytes are hashed as words, which is several times as fast.
+    // Lua hashes about 32 bytes of a string, so strings that differ in others take quadratic time. Here all bytes
+    // count. To find an equal string, they are hashed as words, which is several times as fast as one by one.
     Patch {
         file: "lstring.c",
         old: "for (l1=l; l1>=step; l1-=step)",
-        new: "size_t start = 0;
-              if (l > 1024) {
-                unsigned long long state = l, word;
-                for (; start < l - 1024; start += sizeof word) {
+        new: "h = hashwords(str, l, l & ~(size_t) 7);
+              for (l1 = l; l1 & 7; l1--)",
+    },
+    // The keys of a table get a second hash, and with it the order that they have in Redis: that hashes bytes one by
+    // one. So does this for the last 1,024.
+    Patch {
+        file: "lstring.c",
+        old: "static TString *newlstr",
+        new: "static unsigned int hashwords (const char *str, size_t seed, size_t end) {
+                unsigned long long state = seed, word;
+                size_t start;
+                for (start = 0; start < end; start += sizeof word) {
                   memcpy(&word, str + start, sizeof word);
                   state = (state ^ word) * 0x9e3779b97f4a7c15ULL;
                   state ^= state >> 32;
                 }
-                h = (unsigned int) state;
+                return (unsigned int) state;
               }
-              for (l1 = l; l1 > start; l1--)",
+              static __attribute__((noinline)) unsigned int setkeyhash (TString *ts) {
+                size_t l = ts->tsv.len, start = l > 1024 ? (l - 1024 + 7) & ~(size_t) 7 : 0;
+                unsigned int h = hashwords(getstr(ts), l, start);
+                for (; l > start; l--) h ^= (h << 5) + (h >> 2) + (unsigned char) getstr(ts)[l - 1];
+                ts->tsv.haskeyhash = 1;
+                return ts->tsv.keyhash = h;
+              }
+              static TString *newlstr",
+    },
+    Patch {
+        file: "lstring.c",
+        old: "ts->tsv.hash = h;",
+        new: "ts->tsv.hash = h; ts->tsv.haskeyhash = 0;",
+    },
+    Patch {
+        file: "lobject.h",
+        old: "unsigned int hash;",
+        new: "lu_byte haskeyhash; unsigned int hash, keyhash;",
+    },
+    Patch {
+        file: "ltable.c",
+        old: "(str)->tsv.hash",
+        new: "((str)->tsv.haskeyhash ? (str)->tsv.keyhash : setkeyhash(str))",
     },
     // Long strings in one bucket often have a common prefix.
     Patch {
@@ -51,15 +80,15 @@ pub(crate) const ALL: &[Patch] = &[
         old: "luaH_get(h, key); /* do a primitive get */",
         new: "ttisstring(key) ? luaH_getstr(h, rawtsvalue(key)) : luaH_get(h, key);",
     },
-    // For `Stack::may_have_fields`.
+    // For `Stack::plain_capacity`.
     Patch {
-        file: "lapi.c",
-        old: "LUA_API size_t lua_objlen",
-        new: "LUA_API int lua_mayhavefields (lua_State *L, int idx) {
+        file: "ltable.c",
+        old: "int luaH_getn (Table *t)",
+        new: "LUA_API int lua_plaincapacity (lua_State *L, int idx) {
                 const Table *table = hvalue(index2adr(L, idx));
-                return table->lsizenode > 0 || !ttisnil(gval(table->node));
+                return table->node == dummynode && table->metatable == NULL ? table->sizearray : -1;
               }
-              LUA_API size_t lua_objlen",
+              int luaH_getn (Table *t)",
     },
     // Lua joins two lists of jumps at the end of the first one, so the parser needs quadratic time for a
     // chain of `and`, `or`, `elseif` or `break`. The order is irrelevant, so the shorter list goes first.

@@ -251,9 +251,16 @@ fn execute(
             for (name, strings) in
                 [(Stored::KeysName, invocation.keys), (Stored::ArgsName, invocation.args)]
             {
-                stack.push_stored(name)?;
-                push_strings(stack, strings)?;
-                stack.set(globals)?;
+                // No script can keep a reference, so a table that the last one has not reshaped is as good as new.
+                let last = stack.push_stored(name)?;
+                stack.get(globals);
+                if stack.plain_capacity(last) == Some(strings.len()) {
+                    set_strings(stack, last, strings)?;
+                } else {
+                    stack.push_stored(name)?;
+                    push_strings(stack, strings)?;
+                    stack.set(globals)?;
+                }
             }
             stack.truncate(function);
         }
@@ -274,6 +281,10 @@ fn execute(
 
 fn push_strings(stack: &mut Stack<'_>, strings: &[&[u8]]) -> Result {
     let table = stack.push_table(strings.len())?;
+    set_strings(stack, table, strings)
+}
+
+fn set_strings(stack: &mut Stack<'_>, table: Index, strings: &[&[u8]]) -> Result {
     for (position, string) in (1..).zip(strings) {
         stack.push_bytes(string)?;
         stack.set_item(table, position);

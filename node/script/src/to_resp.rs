@@ -76,7 +76,7 @@ impl Writer<'_> {
             }
             Kind::Table => {
                 let top = stack.top();
-                if !stack.may_have_fields(value) {
+                if stack.plain_capacity(value).is_some() {
                     self.array(stack, value, depth + 1)?;
                 } else if !self.scalar(stack, value)? {
                     stack.truncate(top);

@@ -196,10 +196,11 @@ impl<'a> Stack<'a> {
         unsafe { ffi::lua_objlen(self.state, table) }
     }
 
-    /// Returns false if all keys of a table are certainly positions.
-    pub(crate) fn may_have_fields(&self, table: Index) -> bool {
-        assert_eq!(self.kind(table), Kind::Table);
-        unsafe { lua_mayhavefields(self.state, table) != 0 }
+    /// The room for items in a table that has no room for other keys, and no metatable.
+    pub(crate) fn plain_capacity(&self, index: Index) -> Option<usize> {
+        let capacity = (self.kind(index) == Kind::Table)
+            .then(|| unsafe { lua_plaincapacity(self.state, index) });
+        capacity?.try_into().ok()
     }
 
     pub(crate) fn truncate(&mut self, top: Index) {
@@ -471,7 +472,7 @@ unsafe extern "C" {
     /// Passes on the depth of C calls, which Lua limits.
     fn lua_setlevel(from: *mut lua_State, to: *mut lua_State);
     /// From `build/patches.rs`.
-    fn lua_mayhavefields(state: *mut lua_State, table: c_int) -> c_int;
+    fn lua_plaincapacity(state: *mut lua_State, table: c_int) -> c_int;
 }
 
 type Reader<'a> = (slice::Chunks<'a, u8>, &'a Budget);
