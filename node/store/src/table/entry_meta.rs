@@ -49,8 +49,16 @@ const _: () = assert!(TAGS_COUNT_MAX < HAS_SOFT as usize, "the tag count must le
 const BYTES_MAX: usize = 1 + 8 + 8 + TAGS_COUNT_MAX * 8;
 
 /// Encoded entry metadata. Empty if the item has none.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, Eq)]
 pub(crate) struct EntryMeta<'a>(&'a [u8]);
+
+impl PartialEq for EntryMeta<'_> {
+    /// With AVX-512, `memcmp` takes hundreds of cycles for an empty slice, whose address is not mapped.
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        self.0.len() == other.0.len() && (self.0.is_empty() || self.0 == other.0)
+    }
+}
 
 /// Buffer for new entry metadata, without a heap allocation.
 pub(crate) struct EntryMetaBuf {
