@@ -222,9 +222,13 @@ impl<'de> serde::Deserialize<'de> for SlotRange {
 }
 
 fn hash_tag(key: &[u8]) -> Option<&[u8]> {
-    // Most keys have no tag.
-    let words_count = key.as_chunks().0.iter().take_while(|&&word| !has_open_brace(word)).count();
-    let key = &key[8 * words_count..];
+    // Most keys have no tag. The last word overlaps the others.
+    if let Some(&last) = key.last_chunk()
+        && !has_open_brace(last)
+        && !key[..key.len() - 1].as_chunks().0.iter().any(|&word| has_open_brace(word))
+    {
+        return None;
+    }
     let open = key.iter().position(|&byte| byte == b'{')?;
     let rest = &key[open + 1..];
     let close = rest.iter().position(|&byte| byte == b'}')?;
@@ -244,16 +248,20 @@ const fn has_open_brace(word: [u8; 8]) -> bool {
 ///
 /// Takes eight bytes at a time, whose table lookups do not wait for each other ("slicing by 8").
 fn crc16(bytes: &[u8]) -> u16 {
-    let (chunks, rest) = bytes.as_chunks::<8>();
-    let crc = chunks.iter().fold(0, |crc: u16, &chunk| {
-        let last_first = (u64::from_be_bytes(chunk) ^ (u64::from(crc) << 48)).to_le_bytes();
-        CRC16_TABLES
-            .iter()
-            .zip(last_first)
-            .fold(0, |crc, (table, byte)| crc ^ table[usize::from(byte)])
-    });
-    rest.iter()
-        .fold(crc, |crc, &byte| (crc << 8) ^ CRC16_TABLES[0][usize::from((crc >> 8) as u8 ^ byte)])
+    let of_word = |word: u64| {
+        let last_first = CRC16_TABLES.iter().zip(word.to_le_bytes());
+        last_first.fold(0, |crc, (table, byte)| crc ^ table[usize::from(byte)])
+    };
+    // Leading zeros do not change this CRC, so the odd bytes are one word, too.
+    let (head, chunks) = bytes.as_rchunks::<8>();
+    let crc = match (head.len(), bytes.first_chunk()) {
+        (0, _) => 0,
+        (length, Some(&first)) => of_word(u64::from_be_bytes(first) >> (64 - 8 * length)),
+        (_, None) => of_word(head.iter().fold(0, |word, &byte| word << 8 | u64::from(byte))),
+    };
+    chunks
+        .iter()
+        .fold(crc, |crc, &chunk| of_word(u64::from_be_bytes(chunk) ^ (u64::from(crc) << 48)))
 }
 
 /// Table `n` has the CRC of each byte followed by `n` zeros.
