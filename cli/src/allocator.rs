@@ -27,6 +27,9 @@ static ALLOCATOR: Aligned = Aligned;
 static JEMALLOC_CONF: &[u8; 111] = b"background_thread:true,max_background_threads:1,\
     narenas:4,dirty_decay_ms:5000,muzzy_decay_ms:0,abort_conf:true\0";
 
+/// A smaller block that grows is moved by two calls of the thread cache. `realloc` of jemalloc takes four times as long.
+const MOVED_BYTES_MAX: usize = 1024;
+
 /// Rounds each size up to a multiple of its alignment. [`Jemalloc`] expects that all size classes above 8 bytes are
 /// multiples of 16, and so does not ask for that alignment. `.cargo/config.toml` adds other classes.
 struct Aligned;
@@ -50,6 +53,17 @@ unsafe impl GlobalAlloc for Aligned {
 
     #[inline]
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+        if layout.size() < bytes && bytes <= MOVED_BYTES_MAX {
+            // SAFETY: the caller guarantees that the new layout is valid. The new block is another and a larger one.
+            return unsafe {
+                let moved = self.alloc(Layout::from_size_align_unchecked(bytes, layout.align()));
+                if !moved.is_null() {
+                    moved.copy_from_nonoverlapping(pointer, layout.size());
+                    self.dealloc(pointer, layout);
+                }
+                moved
+            };
+        }
         let mask = layout.align() - 1;
         unsafe { Jemalloc.realloc(pointer, layout.pad_to_align(), (bytes + mask) & !mask) }
     }
