@@ -26,36 +26,48 @@ impl Partition {
         self.group.sole_after().is_some_and(|index| store.applied_index() > index)
     }
 
-    /// Executes a write of about this size at once. Without a slot, it is divided by its keys. `None`: it was not executed, and must be queued.
-    pub(crate) fn write_unlogged(
+    /// Returns false if [`Self::write_unlogged`] would certainly do nothing.
+    #[inline]
+    pub(crate) fn may_write_unlogged(&self) -> bool {
+        self.group.sole_after().is_some() && !self.group.needs_log()
+    }
+
+    /// Executes writes of about this total size atomically, and passes on each reply. One without a slot is divided by its keys.
+    /// If there is no reply, nothing was executed, and they must be queued.
+    pub(crate) fn write_unlogged<'w, 'a: 'w, 'b: 'a>(
         &self,
         core: &PartitionContext,
-        (slot, admitted): (Option<Slot>, &Admitted<'_, '_>),
+        writes: impl Iterator<Item = (Option<Slot>, &'w Admitted<'a, 'b>)> + Clone,
         (fence, now): (Option<&Fence>, Instant),
         bytes: usize,
-    ) -> Option<Reply<'static>> {
-        self.group.sole_after().filter(|_| !self.group.needs_log())?;
+        mut each: impl FnMut(&Reply<'_>),
+    ) {
         // Before the store is locked: a change of the leadership takes these locks in this order.
         let is_expected =
             |it| self.forwarded_writes(it, Vec::new()).expects(self.group.leader_term());
         if !fence.is_none_or(is_expected) {
-            return None;
+            return;
         }
         let lacks_memory = core.memory.excess_bytes() > 0;
         if lacks_memory {
             eviction::run_due_round(core);
             if self.demands.must_wait(&self.memory) {
-                return None;
+                return;
             }
         }
-        let write = admitted.write();
+        let writes = writes.map(|(slot, admitted)| (slot, admitted.write()));
         let mut store = self.store.lock();
         // The proposer limits the work between two turns of the event loop.
-        let is_long = write.has_many_arguments()
-            || write.needs_estimate() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
+        let mut work_bytes = 0;
+        let is_long = writes.clone().any(|(_, write)| {
+            if write.needs_estimate() {
+                work_bytes += store.write_cost(write).work_bytes;
+            }
+            write.has_many_arguments() || work_bytes > WORK_BYTES_MAX
+        });
         // The proposer holds the clock while it depends on the state.
         if self.clock.is_held() || is_long || !self.may_skip_log(&store) {
-            return None;
+            return;
         }
         if lacks_memory {
             self.make_room(core, &mut store, bytes as u64);
@@ -64,11 +76,15 @@ impl Partition {
             store.skip_receipts(fence.request.time);
         }
         let time = self.time(now);
-        let reply = self.change(&mut store, |store| match slot {
-            Some(slot) => store.write_unlogged(slot, write, time),
-            None => store.write_unlogged_across_slots(write, time),
+        self.change(&mut store, |store| {
+            for (slot, write) in writes {
+                let reply = match slot {
+                    Some(slot) => store.write_unlogged(slot, write, time),
+                    None => store.write_unlogged_across_slots(write, time),
+                };
+                each(reply.as_ref().unwrap_or(&Reply::Error(OpError::InDoubt)));
+            }
         });
-        Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
     }
 
     /// Evicts before a write. Otherwise the writes of a full node would all be queued, and their values copied twice more.
