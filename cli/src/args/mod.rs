@@ -41,7 +41,8 @@ pub(crate) use self::values::{BoundedInt, LogFilter};
 /// A peer-to-peer cache cluster with the Redis protocol and well-defined guarantees.
 ///
 /// `hoard node` alone creates a cluster of one node. `hoard node --join HOST:PORT` adds a node to a cluster,
-/// given the peer address of any of its nodes. Keys are placed, replicated and moved automatically.
+/// given the peer address of any of its nodes. Keys are placed, replicated and moved automatically. To replace a single
+/// Redis, add `--standalone`.
 #[derive(Parser)]
 #[command(name = "hoard", version, args_override_self = true, arg_required_else_help = true)]
 #[command(disable_help_subcommand = true, max_term_width = 100)]
