@@ -146,9 +146,10 @@ spec:
           # The Service sends new connections to a terminating pod until each machine has learned of its end.
           lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
           # Passed once, when the cluster is complete again. Until then an update does not go on to the next pod.
+          # After a stop of all pods, it passes as soon as this one serves.
           # As the readinessProbe, this path would take all pods out of service when one fails.
           startupProbe:
-            httpGet: {path: "/ready?cluster", port: http}
+            httpGet: {path: "/ready?cluster&startup", port: http}
             periodSeconds: 2
             timeoutSeconds: 2
             # A day. A pod that waits for others is not to be killed for that.

@@ -74,6 +74,7 @@ struct State {
     refusal: Option<String>,
     /// Reason why this node is not a member yet.
     wait_reason: String,
+    was_cold_start: bool,
 }
 
 impl State {
@@ -162,6 +163,15 @@ impl Bootstrap {
     /// Records the reason why this node is not a member yet.
     pub(crate) fn set_wait_reason(&self, reason: &str) {
         reason.clone_into(&mut self.0.lock().wait_reason);
+    }
+
+    pub(super) fn record_cold_start(&self) {
+        self.0.lock().was_cold_start = true;
+    }
+
+    /// Returns true if this process has found no running member, and then joined a controller from data folders.
+    pub(crate) fn was_cold_start(&self) -> bool {
+        self.0.lock().was_cold_start
     }
 
     /// The reason why this node is not a member yet, as text for users.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_ring::{
-    ChangeError, ClusterId, ClusterMap, ColdStart, GroupId, MapChange, Member, NodeId, Reason,
+    ChangeError, ClusterId, ClusterMap, ColdStart, Generation, GroupId, MapChange, Member, NodeId, Reason,
 };
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
@@ -95,6 +95,8 @@ struct Restart<'a> {
     former: BTreeSet<NodeId>,
     /// The members in the state file, which may be newer than the folder.
     remembered: BTreeSet<SocketAddr>,
+    /// The generation of the controller in the first round in which no member answered.
+    stopped_generation: Option<Generation>,
 }
 
 impl<'a> Restart<'a> {
@@ -107,7 +109,7 @@ impl<'a> Restart<'a> {
             storage,
             former,
             remembered: remembered.map(|it| it.members).unwrap_or_default(),
-        };
+ stopped_generation: None,        };
         let owner = saved.members.values().find(|it| this.former.contains(&it.node));
         if this.is_alone_in(saved) {
             copies::preload(&core.partitions, saved);
@@ -127,13 +129,17 @@ impl<'a> Restart<'a> {
             && map.members.keys().all(|it| self.former.contains(it))
     }
 
-    async fn run(&self) -> Result<(), StartError> {
+    async fn run(&mut self) -> Result<(), StartError> {
         let (core, mut logged) = (self.core, String::new());
         let contact_deadline = core.shared.started + core.shared.config.contact_timeout;
         loop {
             self.remembered.iter().for_each(|&addr| core.recovery.record_searching(addr));
             let has_waited = Instant::now() >= contact_deadline;
             let Round::Waiting(reason) = Box::pin(self.round(has_waited)).await? else {
+                let current = core.shared.cluster_map.newest().map(|it| it.epoch.generation);
+                if self.stopped_generation.is_some() && current > self.stopped_generation {
+                    core.bootstrap.record_cold_start();
+                }
                 return Ok(());
             };
             core.bootstrap.set_wait_reason(&reason);
@@ -152,7 +158,7 @@ impl<'a> Restart<'a> {
     }
 
     /// `has_waited`: members that miss this node have had the time to contact it.
-    async fn round(&self, has_waited: bool) -> Result<Round, StartError> {
+    async fn round(&mut self, has_waited: bool) -> Result<Round, StartError> {
         let core = self.core;
         let Some(map) = core.shared.cluster_map.newest() else { return Err(StartError::Stopped) };
         membership::check_settings(core, &map)?;
@@ -187,7 +193,9 @@ impl<'a> Restart<'a> {
         let mut reason = "another node starts the cluster".to_owned();
         let members =
             Vec::from_iter(others().filter(|(_, it)| it.is_admitted).map(|(addr, _)| addr));
-        if !members.is_empty() {
+        if members.is_empty() {
+ self.stopped_generation.get_or_insert(map.epoch.generation);
+ } else {
             let addr = members[core.shared.rng.next_u64() as usize % members.len()];
             let Some(refusal) = membership::join(core, map.cluster, addr).await? else {
                 self.report_older_folder(&map);

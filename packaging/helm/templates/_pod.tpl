@@ -163,7 +163,7 @@ spec:
       resources: {{- toYaml $resources | nindent 8 }}
       lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}
       startupProbe:
-        httpGet: {path: "/ready?cluster", port: http}
+        httpGet: {path: "/ready?cluster&startup", port: http}
         periodSeconds: 2
         timeoutSeconds: 2
         failureThreshold: 43200

@@ -84,6 +84,7 @@ fn parameter(parameter: Parameter) -> Value {
         | P::ClusterStatus
         | P::DryRun
         | P::Verbose
+        | P::Startup
         | P::Confirm
         | P::ConfirmKeys => {
             json!({ "schema": text, "allowEmptyValue": true })

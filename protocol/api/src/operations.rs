@@ -97,6 +97,8 @@ pub enum Operation {
 pub enum Parameter {
     /// Checks the cluster instead of this node.
     ClusterReady,
+    /// For a startup probe: ignores `cluster` if this process has started the cluster after a stop of all nodes.
+    Startup,
     /// Names of members to ignore, with `cluster`.
     Except,
     /// Asks all members: describes the partitions as their leaders see them, and adds `copies`, the bytes that each new
@@ -158,6 +160,7 @@ impl Parameter {
     pub fn name(self) -> &'static str {
         match self {
             Self::ClusterReady | Self::ClusterStatus => "cluster",
+            Self::Startup => "startup",
             Self::Except => "except",
             Self::AfterMs => "after_ms",
             Self::Node => "node",
@@ -250,7 +253,7 @@ impl Operation {
     pub fn parameters(self) -> &'static [Parameter] {
         use Parameter as P;
         match self {
-            Self::Ready => &[P::ClusterReady, P::Except, P::Verbose],
+            Self::Ready => &[P::ClusterReady, P::Except, P::Verbose, P::Startup],
             Self::Status => &[P::ClusterStatus],
             Self::History => &[P::AfterMs],
             Self::Drain | Self::NodeEnded => &[P::Node],

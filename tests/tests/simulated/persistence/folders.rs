@@ -67,6 +67,25 @@ fn other_nodes_at_new_addresses_wait_until_an_operator_confirms_the_end_of_the_o
 }
 
 #[test]
+fn the_startup_probe_ignores_an_absent_node_only_after_a_stop_of_all() {
+    let passes = |cluster: &mut Cluster, node, query: &str| {
+        cluster.http(node, "GET", &format!("/ready?{query}")).starts_with("HTTP/1.1 200")
+    };
+    let mut cluster = builder(5, Always).replicas(5).replace_after(20 * SECOND).build(seed());
+    cluster.end_processes(&[1, 2], Kill);
+    cluster.restart(1);
+    cluster.wait_until("it serves", |it| passes(it, 1, ""));
+    assert!(!passes(&mut cluster, 1, "cluster&startup"), "an update must wait");
+    cluster.restart(2);
+    cluster.wait_stable();
+
+    cluster.end_processes(&[1, 2, 3, 4, 5], Kill);
+    (1..=4).for_each(|node| cluster.restart(node));
+    cluster.wait_until("they start", |it| (1..=4).all(|node| passes(it, node, "cluster&startup")));
+    assert!(!passes(&mut cluster, 1, "cluster"), "the fifth node is still missed");
+}
+
+#[test]
 fn in_the_mode_always_a_majority_of_the_folders_continues_without_a_loss() {
     let mut it = Scenario::new(3, Always);
     it.cluster.isolate(1);
