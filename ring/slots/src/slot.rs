@@ -316,6 +316,16 @@ mod tests {
     }
 
     #[test]
+    fn words_give_the_crc_of_single_bytes_at_each_length() {
+        let bytes = Vec::from_iter((1..40).map(|it: u8| it.wrapping_mul(37)));
+        let mut crc = 0;
+        for (length, byte) in bytes.iter().enumerate() {
+            assert_eq!(crc16(&bytes[..length]), crc, "{length}");
+            crc = (crc << 8) ^ CRC16_TABLES[0][usize::from((crc >> 8) as u8 ^ byte)];
+        }
+    }
+
+    #[test]
     fn only_the_first_braces_are_a_hash_tag() {
         let same =
             |a: &str, b: &str| assert_eq!(Slot::for_key(a.as_bytes()), Slot::for_key(b.as_bytes()));

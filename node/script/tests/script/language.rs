@@ -24,6 +24,35 @@ fn each_byte_of_a_string_is_hashed() {
     assert_eq!(eval(&mut Engine::default(), source).unwrap(), r"$-1\r\n");
 }
 
+/// The expected order is that of Redis 8.8.0.
+#[test]
+fn the_keys_of_a_table_have_the_order_of_redis() {
+    let source = "
+        local t, order = {}, {}
+        for _, n in ipairs{1, 7, 8, 9, 16, 33, 64, 100, 500, 1024} do t[('abcdefg'):rep(200):sub(1, n)] = n end
+        for _, n in pairs(t) do order[#order + 1] = n end
+        return redis.status_reply(table.concat(order, ' '))";
+    assert_eq!(eval(&mut Engine::default(), source).unwrap(), r"+9 33 8 16 100 500 7 1024 1 64\r\n");
+}
+
+#[test]
+fn no_change_of_the_arguments_reaches_the_next_script() {
+    let mut engine = Engine::default();
+    let check = "local n = 0 for _ in pairs(ARGV) do n = n + 1 end
+        return {ok = table.concat{n, #ARGV, ARGV[1], ARGV[2], tostring(ARGV.x), tostring(getmetatable(ARGV))}}";
+    for change in [
+        "ARGV[1] = nil",
+        "ARGV[2] = KEYS",
+        "ARGV[3] = 1",
+        "ARGV[0] = 1",
+        "ARGV.x = 1",
+        "setmetatable(ARGV, {__index = {x = 1}})",
+    ] {
+        eval(&mut engine, change).unwrap();
+        assert_eq!(eval(&mut engine, check).unwrap(), r"+22abnilnil\r\n", "{change}");
+    }
+}
+
 #[test]
 fn long_chains_of_branches_are_compiled() {
     let mut engine = Engine::default();
