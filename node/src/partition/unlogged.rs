@@ -4,6 +4,7 @@
 //! a snapshot, which needs the same lock, so it gets all these writes. The log is still used while a tracking client
 //! or a near cache listens, and to invalidate tags: they depend on log indexes. Files and backups need it, too.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use scatterhoard_replication::failpoints::{self, TraceEvent};
@@ -19,6 +20,9 @@ use crate::peer::forward::Fence;
 
 /// Maximum estimated cost of a write to collections that is executed at once.
 const WORK_BYTES_MAX: usize = 64 << 10;
+
+/// The excess at which a writer evicts in other partitions. Its own comes first, and a large excess is left to the proposers.
+const FOREIGN_EXCESS_BYTES: Range<u64> = 32 << 10..1 << 20;
 
 impl Partition {
     /// Returns true if no other replica can get the state of this locked store, or lead.
@@ -51,6 +55,7 @@ impl Partition {
         let lacks_memory = core.memory.excess_bytes() > 0;
         if lacks_memory {
             eviction::run_due_round(core);
+            self.make_room_elsewhere(core, now, bytes as u64);
             if self.demands.must_wait(&self.memory) {
                 return;
             }
@@ -85,6 +90,24 @@ impl Partition {
                 each(reply.as_ref().unwrap_or(&Reply::Error(OpError::InDoubt)));
             }
         });
+    }
+
+    /// Evicts in the other sole replicas, which may have all cold keys. Their proposers run only after a burst of writes.
+    #[cold]
+    fn make_room_elsewhere(&self, core: &PartitionContext, now: Instant, bytes: u64) {
+        let routes = core.routing.load();
+        let others = routes
+            .all_local()
+            .take_while(|_| FOREIGN_EXCESS_BYTES.contains(&core.memory.excess_bytes()));
+        for other in others.filter(|it| it.id != self.id && it.term(now).is_some()) {
+            let mut store = other.store.lock();
+            if !other.clock.is_held()
+                && other.may_skip_log(&store)
+                && !other.state_machine.is_sealed(&store)
+            {
+                other.make_room(core, &mut store, bytes);
+            }
+        }
     }
 
     /// Evicts before a write. Otherwise the writes of a full node would all be queued, and their values copied twice more.

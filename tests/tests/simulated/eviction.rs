@@ -234,6 +234,25 @@ fn check_writes_do_not_wait(policy: Policy, seed: u64) {
 }
 
 #[test]
+fn a_writer_evicts_the_cold_keys_of_another_sole_replica_itself() {
+    let builder = Cluster::builder(1).partitions(1);
+    let mut cluster = builder.maxmemory(4 << 20, Policy::AllKeysLru).build(3215);
+    let [cold, busy] = [0, 1].map(|database| connect(&mut cluster, 1, database));
+    write(&mut cluster, &busy, 0..1, 4000);
+    write(&mut cluster, &cold, 0..1100, 4000);
+    cluster.wait(5 * SECOND);
+    // No proposer runs between the requests of one pipeline.
+    let value = "v".repeat(4000);
+    let burst = String::from_iter((0..55).map(|key| format!("SET new:{key} {value}\n")));
+    let replies = cluster.send_command(&busy, &(burst + "INFO memory"));
+    let used = replies.split("used_memory_dataset:").nth(1).unwrap();
+    let used: u64 = used.split(|it: char| !it.is_ascii_digit()).next().unwrap().parse().unwrap();
+    assert!(used < (4 << 20) + (80 << 10), "{used}");
+    let keys = String::from_iter((0..55).map(|key| format!(" new:{key}")));
+    assert_eq!(cluster.send_command(&busy, &format!("EXISTS{keys}")), "55");
+}
+
+#[test]
 fn a_sole_replica_reaches_a_much_lower_limit_while_it_is_written() {
     let builder = Cluster::builder(1).partitions(1);
     let mut cluster = builder.maxmemory(8 * LIMIT_BYTES, Policy::AllKeysLru).build(3213);
