@@ -279,8 +279,10 @@ async fn history_response(core: &Arc<AdminContext>, query: &str) -> Response<Bod
 /// The response of a readiness check: ready if there are no reasons against it.
 async fn readiness_response(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
     // No other node serves then, and a lasting fault of one would keep all of them out of a load balancer.
-    let is_first = query_value(query, "startup").is_some() && core.control.bootstrap.was_cold_start();
-    let excepted = query_value(query, "cluster").filter(|_| !is_first).map(|_| query_values(query, "except"));
+    let is_first =
+        query_value(query, "startup").is_some() && core.control.bootstrap.was_cold_start();
+    let excepted =
+        query_value(query, "cluster").filter(|_| !is_first).map(|_| query_values(query, "except"));
     let reasons = match excepted.map(|names| members_named(core, names)) {
         None => readiness::not_ready(core),
         Some(Ok(excepted)) => match status::not_ready(core, &excepted) {

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_ring::{
-    ChangeError, ClusterId, ClusterMap, ColdStart, Generation, GroupId, MapChange, Member, NodeId, Reason,
+    ChangeError, ClusterId, ClusterMap, ColdStart, Generation, GroupId, MapChange, Member, NodeId,
+    Reason,
 };
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
@@ -109,7 +110,8 @@ impl<'a> Restart<'a> {
             storage,
             former,
             remembered: remembered.map(|it| it.members).unwrap_or_default(),
- stopped_generation: None,        };
+            stopped_generation: None,
+        };
         let owner = saved.members.values().find(|it| this.former.contains(&it.node));
         if this.is_alone_in(saved) {
             copies::preload(&core.partitions, saved);
@@ -194,8 +196,8 @@ impl<'a> Restart<'a> {
         let members =
             Vec::from_iter(others().filter(|(_, it)| it.is_admitted).map(|(addr, _)| addr));
         if members.is_empty() {
- self.stopped_generation.get_or_insert(map.epoch.generation);
- } else {
+            self.stopped_generation.get_or_insert(map.epoch.generation);
+        } else {
             let addr = members[core.shared.rng.next_u64() as usize % members.len()];
             let Some(refusal) = membership::join(core, map.cluster, addr).await? else {
                 self.report_older_folder(&map);

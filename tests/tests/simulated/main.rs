@@ -22,6 +22,7 @@ mod loads;
 #[cfg(feature = "full")]
 mod long_commands;
 mod memory;
+mod message_counts;
 mod near;
 mod near_hits;
 mod pauses;

@@ -32,7 +32,10 @@ fn the_keys_of_a_table_have_the_order_of_redis() {
         for _, n in ipairs{1, 7, 8, 9, 16, 33, 64, 100, 500, 1024} do t[('abcdefg'):rep(200):sub(1, n)] = n end
         for _, n in pairs(t) do order[#order + 1] = n end
         return redis.status_reply(table.concat(order, ' '))";
-    assert_eq!(eval(&mut Engine::default(), source).unwrap(), r"+9 33 8 16 100 500 7 1024 1 64\r\n");
+    assert_eq!(
+        eval(&mut Engine::default(), source).unwrap(),
+        r"+9 33 8 16 100 500 7 1024 1 64\r\n"
+    );
 }
 
 #[test]
