@@ -83,7 +83,7 @@ proptest! {
                     continue;
                 }
                 let (mut entry, mut replies, slot) = (header(10 * index), Vec::new(), Slot::for_key(b"t"));
-                with_write(line, keys.map(tagged), |it| encode_step(&mut entry, &Step { slot, write: it.clone() }));
+                with_write(line, keys.map(tagged), |it| encode_write(&mut entry, slot, it));
                 model_index += 1;
                 model.apply(model_index, &entry, Some(&mut replies)).unwrap();
                 prop_assert_eq!(reply.and_then(Result::ok), replies.pop(), "{}", line);
