@@ -30,49 +30,38 @@ impl Partition {
         self.group.sole_after().is_some_and(|index| store.applied_index() > index)
     }
 
-    /// Returns false if [`Self::write_unlogged`] would certainly do nothing.
-    #[inline]
-    pub(crate) fn may_write_unlogged(&self) -> bool {
-        self.group.sole_after().is_some() && !self.group.needs_log()
-    }
-
-    /// Executes writes of about this total size atomically, and passes on each reply. One without a slot is divided by its keys.
-    /// If there is no reply, nothing was executed, and they must be queued.
-    pub(crate) fn write_unlogged<'w, 'a: 'w, 'b: 'a>(
+    /// Executes a write of about this size at once. Without a slot, it is divided by its keys.
+    /// `None`: it was not executed, and must be queued.
+    pub(crate) fn write_unlogged(
         &self,
         core: &PartitionContext,
-        writes: impl Iterator<Item = (Option<Slot>, &'w Admitted<'a, 'b>)> + Clone,
+        (slot, admitted): (Option<Slot>, &Admitted<'_, '_>),
         (fence, now): (Option<&Fence>, Instant),
         bytes: usize,
-        mut each: impl FnMut(&Reply<'_>),
-    ) {
+    ) -> Option<Reply<'static>> {
+        self.group.sole_after().filter(|_| !self.group.needs_log())?;
         // Before the store is locked: a change of the leadership takes these locks in this order.
         let is_expected =
             |it| self.forwarded_writes(it, Vec::new()).expects(self.group.leader_term());
         if !fence.is_none_or(is_expected) {
-            return;
+            return None;
         }
         let lacks_memory = core.memory.excess_bytes() > 0;
         if lacks_memory {
             eviction::run_due_round(core);
             self.make_room_elsewhere(core, now, bytes as u64);
             if self.demands.must_wait(&self.memory) {
-                return;
+                return None;
             }
         }
-        let writes = writes.map(|(slot, admitted)| (slot, admitted.write()));
+        let write = admitted.write();
         let mut store = self.store.lock();
         // The proposer limits the work between two turns of the event loop.
-        let mut work_bytes = 0;
-        let is_long = writes.clone().any(|(_, write)| {
-            if write.needs_estimate() {
-                work_bytes += store.write_cost(write).work_bytes;
-            }
-            write.has_many_arguments() || work_bytes > WORK_BYTES_MAX
-        });
+        let is_long = write.has_many_arguments()
+            || write.needs_estimate() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
         // The proposer holds the clock while it depends on the state.
         if self.clock.is_held() || is_long || !self.may_skip_log(&store) {
-            return;
+            return None;
         }
         if lacks_memory {
             self.make_room(core, &mut store, bytes as u64);
@@ -81,15 +70,11 @@ impl Partition {
             store.skip_receipts(fence.request.time);
         }
         let time = self.time(now);
-        self.change(&mut store, |store| {
-            for (slot, write) in writes {
-                let reply = match slot {
-                    Some(slot) => store.write_unlogged(slot, write, time),
-                    None => store.write_unlogged_across_slots(write, time),
-                };
-                each(reply.as_ref().unwrap_or(&Reply::Error(OpError::InDoubt)));
-            }
+        let reply = self.change(&mut store, |store| match slot {
+            Some(slot) => store.write_unlogged(slot, write, time),
+            None => store.write_unlogged_across_slots(write, time),
         });
+        Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
     }
 
     /// Evicts in the other sole replicas, which may have all cold keys. Their proposers run only after a burst of writes.

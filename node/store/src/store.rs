@@ -286,8 +286,7 @@ impl Store {
             for step in steps.by_ref().take(PREFETCH_KEYS_MAX - 1) {
                 next.push(step?);
             }
-            // The session or the job has just read the keys of an unlogged entry.
-            if next.len() > 1 && scope.is_logged {
+            if next.len() > 1 {
                 self.prefetch(&next);
             }
             for step in next.drain(..) {

@@ -9,13 +9,13 @@
 //! rolled back, and repeated in the next batch with its own limits.
 
 mod completion;
-mod immediate;
 mod reads;
 
 use std::sync::Arc;
 
-use scatterhoard_command::{Command, LeaseCommand};
+use scatterhoard_command::{Command, LeaseCommand, keys_of_write};
 use scatterhoard_replication::LeaderLease;
+use scatterhoard_resp::Args;
 use scatterhoard_ring::Slot;
 use scatterhoard_store::{EXPANSION_COST, LeaseToken, Overlay, Read, Write};
 
@@ -30,9 +30,13 @@ use crate::partition::admission::Admitted;
 use crate::partition::{Partition, weight};
 use crate::server::errors::ErrorReply;
 use crate::server::request_limits::fits_into_log;
+use crate::stats::distinct_slots;
 
 /// A write that copies or visits more bytes is no part of a job with other commands: a job executes it twice.
 const JOINED_WRITE_BYTES_MAX: usize = 256 << 10;
+
+/// The time of a write to one key, as [`Round::read_work_bytes`].
+const KEY_WORK_BYTES: usize = 1024;
 
 /// The way in which a leader executes a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,13 +118,8 @@ impl Run {
         request: Request<'_>,
         bytes: usize,
     ) -> Joined {
-        let (args, command) = match request {
-            Request::Command(args, command) => (args, command),
-            Request::Atomic(atomic) => {
-                return self
-                    .exec_now(round, atomic)
-                    .unwrap_or_else(|| self.add_to_job(round, request));
-            }
+        let Request::Command(args, command) = request else {
+            return self.add_to_job(round, request);
         };
         match (command, execution) {
             (Command::Read(read), Execution::InSlot(slot)) => {
@@ -139,7 +138,7 @@ impl Run {
                 self.add_load(round, slot, *load, bytes)
             }
             (Command::Write(write), _)
-                if let Some(joined) = self.divide_now(round, args, write) =>
+                if let Some(joined) = self.write_divided_now(round, args, write) =>
             {
                 joined
             }
@@ -181,26 +180,58 @@ impl Run {
         };
         self.count(round, slot);
         // Its expansions end the round, so the next writes are admitted with the memory that they leave.
-        let expansion_bytes = self.expansion_bytes(round, write);
-        round.read_work_bytes += EXPANSION_COST * expansion_bytes;
-        if self.may_write_now()
-            && weight(write) == 0
-            && let Some(kind) =
-                self.write_now(round, std::iter::once((Some(slot), &admitted)), bytes)
-        {
-            return Joined::Answered(kind);
+        let mut expansion_bytes = 0;
+        if round.core.partitions.memory.has_compression() {
+            expansion_bytes = self.partition.store.lock().expansion_bytes(write);
+            round.read_work_bytes += EXPANSION_COST * expansion_bytes;
+        }
+        if let Some(joined) = self.write_now(round, Some(slot), &admitted, bytes) {
+            return joined;
         }
         self.queue_step(round, slot, admitted, bytes);
         self.work.iter_mut().for_each(|it| it.sequence.steps.add_weight(expansion_bytes));
         Joined::Queued { is_counted: true }
     }
 
+    /// Executes a write, if it needs no entry.
     #[inline]
-    fn expansion_bytes(&self, round: &Round, write: &Write<'_>) -> usize {
-        match round.core.partitions.memory.has_compression() {
-            true => self.partition.store.lock().expansion_bytes(write),
-            false => 0,
+    fn write_now(
+        &self,
+        round: &mut Round,
+        slot: Option<Slot>,
+        admitted: &Admitted<'_, '_>,
+        bytes: usize,
+    ) -> Option<Joined> {
+        // It must not overtake a queued write, or a read that may have to be repeated.
+        if self.work.is_some() || self.lease.is_some() || weight(admitted.write()) > 0 {
+            return None;
         }
+        let fence = round.context.peer.as_ref().map(|peer| &peer.fence);
+        let core = &round.core.partitions;
+        let reply =
+            self.partition.write_unlogged(core, (slot, admitted), (fence, round.now), bytes)?;
+        Some(Joined::Answered(round.put_reply(&reply)))
+    }
+
+    /// The same for a short write to several slots whose keys do not depend on each other, such as `DEL`.
+    #[inline(never)]
+    fn write_divided_now(
+        &mut self,
+        round: &mut Round,
+        args: Args<'_>,
+        write: &Write<'_>,
+    ) -> Option<Joined> {
+        write.division().filter(|_| !write.has_many_keys())?;
+        let bytes = args.iter().map(<[u8]>::len).sum();
+        if bytes > JOINED_WRITE_BYTES_MAX || !self.check_leader(round) {
+            return None;
+        }
+        let buffer = &mut Vec::new();
+        let joined =
+            self.write_now(round, None, &self.partition.admit(write, buffer).ok()?, bytes)?;
+        distinct_slots(keys_of_write(write)).for_each(|slot| self.count(round, slot));
+        round.read_work_bytes += args.len() * KEY_WORK_BYTES;
+        Some(joined)
     }
 
     fn queue_step(

@@ -189,12 +189,6 @@ impl Write<'_> {
         !matches!(self.extent(), Extent::Nothing)
     }
 
-    /// Returns true if the reply may have elements of a collection.
-    #[must_use]
-    pub fn returns_elements(&self) -> bool {
-        matches!(self.extent(), Extent::Returned(_))
-    }
-
     /// Returns true if the write needs an estimate before it is executed at once. A pop of one element does not: like
     /// `GETDEL`, it removes what it copies.
     #[must_use]
@@ -337,7 +331,7 @@ impl Store {
         let bytes = self.reader(Tables::Store(self), self.stamp).processed_bytes(write);
         WriteCost {
             work_bytes: bytes.saturating_mul(COLLECTION_FACTOR).min(SOURCES_BYTES_MAX),
-            reply_bytes: if write.returns_elements() { bytes } else { 0 },
+            reply_bytes: if matches!(write.extent(), Extent::Returned(_)) { bytes } else { 0 },
         }
     }
 

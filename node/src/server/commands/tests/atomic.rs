@@ -39,6 +39,19 @@ async fn nothing_of_a_failed_transaction_is_executed() {
 }
 
 #[tokio::test]
+async fn a_transaction_of_short_commands_that_allocate_much_is_rolled_back() {
+    let lines = Vec::from_iter((0..8).map(|it| format!("BF.RESERVE {{t}}{it} 0.01 40000000")));
+    let queued = Vec::from_iter(lines.iter().map(|line| (line.as_str(), QUEUED)));
+    let error = "-ERR too many or too large writes for one atomic operation; nothing was changed";
+    let node = started(Config { script_timeout: Duration::from_mins(5), ..config() }).await;
+    // After its first entry, a sole replica may write without the log.
+    check(node.any_key, &[("SET {t} 1", "+OK")]).await;
+    let end = [("EXEC", error), ("DBSIZE", ":1")];
+    check(node.any_key, &[&[("MULTI", "+OK")][..], &queued, &end].concat()).await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
 async fn commands_for_the_connection_keep_their_place_in_a_transaction() {
     let queued = ["SELECT 2", "MSET a 1 b 2", "CLIENT GETNAME", "INCR a", "SELECT 3", "PING"]
         .map(|it| (it, QUEUED));
