@@ -24,9 +24,6 @@ const SLICE_BUDGET: usize = 2048;
 const BUSY_INTERVAL: Duration = Duration::from_millis(250);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A node that stays idle measures only after this many intervals: a measurement is a fifth of its work in one.
-const IDLE_INTERVALS_COUNT_MAX: u32 = 8;
-
 /// The global allocator of the program, as defragmentation needs it.
 pub trait Allocator: Send + Sync {
     /// Measures the memory of the process. `None`: it is unknown.
@@ -106,7 +103,6 @@ struct Defragmenter<'a> {
 impl Defragmenter<'_> {
     async fn run(&self) {
         let (mut backoff, mut used_bytes) = (None::<Backoff>, 0);
-        let mut idle_count = 0;
         loop {
             let (usage, cpu_percent) = self.measure();
             if cpu_percent == 0 {
@@ -117,28 +113,7 @@ impl Defragmenter<'_> {
                 backoff = Backoff::after(counts, remaining_bytes, Instant::now());
             }
             let used_before = std::mem::replace(&mut used_bytes, self.core.memory.used_bytes());
-            idle_count = if used_bytes == used_before {
-                (idle_count + 1).min(IDLE_INTERVALS_COUNT_MAX)
-            } else {
-                0
-            };
-            self.pause(idle_count, used_bytes).await;
-        }
-    }
-
-    /// Waits for the next measurement, after this many without a change of the size.
-    async fn pause(&self, idle_count: u32, used_bytes: u64) {
-        if idle_count == 0 {
-            sleep(BUSY_INTERVAL).await;
-        }
-        let is_active = self.core.shared.settings.active_defrag();
-        for _ in 0..idle_count {
-            self.core.shared.tick(IDLE_INTERVAL).await;
-            if self.core.memory.used_bytes() != used_bytes
-                || self.core.shared.settings.active_defrag() != is_active
-            {
-                return;
-            }
+            sleep(if used_bytes == used_before { IDLE_INTERVAL } else { BUSY_INTERVAL }).await;
         }
     }
 
