@@ -15,10 +15,11 @@ pub(crate) const ALL: &[Patch] = &[
     Patch { file: "luaconf.h", old: "#define LUA_COMPAT_LSTR", new: "#define UNUSED_COMPAT_LSTR" },
     // Lua hashes about 32 bytes of a string, so strings that differ in others take quadratic time. Here all bytes
     // count. To find an equal string, they are hashed as words, which is several times as fast as one by one.
+    // The last multiplication brings the end of a word into the low bits, which select the bucket.
     Patch {
         file: "lstring.c",
         old: "for (l1=l; l1>=step; l1-=step)",
-        new: "h = hashwords(str, l, l & ~(size_t) 7);
+        new: "h = (hashwords(str, l, l & ~(size_t) 7) * 0x9e3779b97f4a7c15ULL) >> 32;
               for (l1 = l; l1 & 7; l1--)",
     },
     // The keys of a table get a second hash, and with it the order that they have in Redis: that hashes bytes one by
