@@ -101,7 +101,7 @@ pub struct Observed {
     pub faltering: BTreeSet<NodeId>,
     /// Members without any contact for `--replace-after`. They stay members while a group waits for them.
     pub overdue: BTreeSet<NodeId>,
-    /// Members that answer, but reach no other one.
+    /// Members that answer, but have reached no other one for `--replace-after`.
     pub mute: BTreeSet<NodeId>,
     /// Partitions that have had a leader for `--replace-after`, and still [hold their writes](ClusterMap::holds_writes).
     pub held_for_long: BTreeSet<GroupId>,

@@ -230,7 +230,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             alive: alive.clone(),
             known,
             disconnected: disconnected(core, &alive),
-            mute,
+            mute: lasting(&mut unseen.mute_since, &mute, replace_after(&map)),
             has_broken_links: !links.is_complete(),
             unreachable: links.links_with(LinkFault::Broken).collect(),
             slow: health::members_slow_for(core, health::REASSIGN_AFTER),
@@ -300,6 +300,8 @@ struct UnseenMembers {
     held_since: BTreeMap<GroupId, Instant>,
     /// The time since when each member has been unable to take a copy.
     unable_since: BTreeMap<NodeId, Instant>,
+    /// The time since when each member has reached no other one.
+    mute_since: BTreeMap<NodeId, Instant>,
 }
 
 impl UnseenMembers {
