@@ -12,10 +12,12 @@ use crate::partition::admission::Rejection;
 use crate::server::buffer::BudgetExceeded;
 
 const NOT_DIVIDED: &str = "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an \
-    unsharded database. If the transaction need not be atomic, as in a cache: CONFIG SET divide-plain-multi yes";
+    unsharded database (by default, SELECT 1; with --standalone, 0). \
+    If the transaction need not be atomic, as in a cache: CONFIG SET divide-plain-multi yes";
 
 const NOT_PLAIN: &str = "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an \
-    unsharded database. divide-plain-multi covers only transactions without WATCH and conditions that either set, \
+    unsharded database (by default, SELECT 1; with --standalone, 0). \
+    divide-plain-multi covers only transactions without WATCH and conditions that either set, \
     expire and delete keys, or read strings";
 
 /// Reason why a command was rejected.
