@@ -84,11 +84,11 @@ fn no_protected_key_is_evicted_for_a_stalled_partition() {
     let [cache, jobs] = with_jobs(&mut cluster);
     write(&mut cluster, &cache, 0..2500, 950);
     let leader = leader_of(&mut cluster, 1);
-    for node in 1..=3 {
-        let settings =
-            if node == leader { "maxmemory 1500kb" } else { "maxmemory-policy noeviction" };
-        assert_eq!(send(&mut cluster, (node, 0), &format!("CONFIG SET {settings}")), "OK");
+    // First, or the other leaders would evict for the new limit.
+    for node in (1..=3).filter(|&it| it != leader) {
+        assert_eq!(send(&mut cluster, (node, 0), "CONFIG SET maxmemory-policy noeviction"), "OK");
     }
+    assert_eq!(send(&mut cluster, (leader, 0), "CONFIG SET maxmemory 1500kb"), "OK");
     cluster.wait(5 * SECOND);
     assert!(used_bytes(&mut cluster, leader) > 2 << 20);
     assert_eq!(keys_count(&mut cluster, &jobs), 1000);
