@@ -22,12 +22,30 @@ pub(super) const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs until shutdown.
 pub(crate) async fn serve(core: Arc<AdminContext>) {
+    tokio::select! {
+        biased;
+        () = observe_periodically(&core) => {}
+        () = observe_leaders(&core) => {}
+    }
+}
+
+/// A leader ends an outage even if it hands over before the next interval. Commands must wait for its successor.
+async fn observe_leaders(core: &AdminContext) {
+    let mut routes = core.partitions.routing.subscribe();
+    while routes.changed().await.is_ok() {
+        if let Some(map) = core.member_map() {
+            readiness::observe(core, &map);
+        }
+    }
+}
+
+async fn observe_periodically(core: &AdminContext) {
     let mut swapped_ports = None;
     loop {
         let (now, wall) = (Instant::now(), core.shared.wall.now());
         if let Some(map) = core.member_map() {
-            readiness::observe(&core, &map);
-            startup::observe(&core);
+            readiness::observe(core, &map);
+            startup::observe(core);
             hit_ratio::update(&core.partitions, &map);
             let before = std::mem::replace(&mut swapped_ports, mode::swapped_ports(&map));
             if let Some(warning) = &swapped_ports
@@ -35,8 +53,8 @@ pub(crate) async fn serve(core: Arc<AdminContext>) {
             {
                 warn!("{warning}");
             }
-            core.events.observe(observe(&core, &map), wall);
-            core.events.observe_summary(&status::summary(&core, &map), wall);
+            core.events.observe(observe(core, &map), wall);
+            core.events.observe_summary(&status::summary(core, &map), wall);
         }
         core.history.sample(&core.shared.stats, core.partitions.memory.used_bytes(), now, wall);
         tokio::select! {
