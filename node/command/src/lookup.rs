@@ -59,7 +59,7 @@ pub(crate) fn find(name: &[u8]) -> Option<&'static CommandSpec> {
         let mut long = ALL.iter().filter(|spec| spec.name.len() == name.len());
         return long.find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name)).copied();
     }
-    let packed = pack(name)?;
+    let packed = pack(name);
     let mut place = hash(packed);
     loop {
         let (known, spec) = INDEX[place];
@@ -123,11 +123,11 @@ static INDEX: [(u128, Option<&CommandSpec>); INDEX_SIZE] = {
 /// The packed empty name.
 const VACANT: u128 = 0;
 
-/// Packs the lowercase name into one number, with the first byte lowest. `None` if it is too long.
-fn pack(name: &[u8]) -> Option<u128> {
-    let mut bytes = [0; NAME_BYTES_MAX];
-    bytes.get_mut(..name.len())?.copy_from_slice(name);
-    Some(to_lowercase(u128::from_le_bytes(bytes)))
+/// Packs the lowercase name into one number, with the first byte lowest. It has at most [`NAME_BYTES_MAX`] bytes.
+///
+/// Not through an array: a read of bytes that were just copied in pieces waits for all earlier writes to memory.
+fn pack(name: &[u8]) -> u128 {
+    to_lowercase(name.iter().rfold(0, |packed, &byte| packed << 8 | u128::from(byte)))
 }
 
 /// Converts ASCII letters to lower case, sixteen at once.

@@ -329,7 +329,7 @@ impl Decoder {
 
     /// Decodes the header at the start of `line`: a type, a number, a carriage return, and one byte of any
     /// value.
-    #[inline]
+    #[inline(always)]
     fn header(&mut self, line: &[u8], too_big: ProtocolError) -> Result<Header, ProtocolError> {
         if let Some((number, bytes)) = short_header(line) {
             self.examined(bytes);
@@ -452,13 +452,17 @@ const SHORT_DIGITS_MAX: usize = 9;
 /// Fast path for common headers, up to the byte after the carriage return. Returns `None` if the slow path is
 /// needed.
 ///
-/// Most headers have one or two digits and are recognized at once.
-#[inline]
+/// Most headers have up to three digits and are recognized at once.
+#[inline(always)]
 fn short_header(line: &[u8]) -> Option<(i64, usize)> {
     match *line {
         [b'$' | b'*', ones @ b'0'..=b'9', b'\r', _, ..] => Some((i64::from(ones - b'0'), 4)),
         [b'$' | b'*', tens @ b'1'..=b'9', ones @ b'0'..=b'9', b'\r', _, ..] => {
             Some((i64::from(tens - b'0') * 10 + i64::from(ones - b'0'), 5))
+        }
+        [b'$', first @ b'1'..=b'9', tens @ b'0'..=b'9', ones @ b'0'..=b'9', b'\r', _, ..] => {
+            let rest = (tens - b'0') * 10 + (ones - b'0');
+            Some((i64::from(first - b'0') * 100 + i64::from(rest), 6))
         }
         [b'$' | b'*', b'1'..=b'9', ..] => medium_header(line),
         _ => None,
@@ -466,6 +470,7 @@ fn short_header(line: &[u8]) -> Option<(i64, usize)> {
 }
 
 /// Decodes a header of up to [`SHORT_DIGITS_MAX`] digits, the first of which is not 0.
+#[inline(never)]
 fn medium_header(line: &[u8]) -> Option<(i64, usize)> {
     let mut number = 0;
     for (index, &byte) in line.iter().enumerate().take(SHORT_DIGITS_MAX + 2).skip(1) {

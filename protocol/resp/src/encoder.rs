@@ -40,6 +40,7 @@ impl<'a> Encoder<'a> {
     }
 
     /// A status. Line breaks are replaced with spaces.
+    #[inline]
     pub fn simple(&mut self, text: &str) {
         self.line(b'+', |out| out.extend_from_slice(text.as_bytes()));
     }
