@@ -286,7 +286,8 @@ impl Store {
             for step in steps.by_ref().take(PREFETCH_KEYS_MAX - 1) {
                 next.push(step?);
             }
-            if next.len() > 1 {
+            // The keys of an entry without a log were used a moment ago.
+            if next.len() > 1 && scope.is_logged {
                 self.prefetch(&next);
             }
             for step in next.drain(..) {

@@ -61,8 +61,10 @@ impl Evaluator<'_> {
             return Ok(());
         }
         reply.array(commands.len());
-        for command in commands {
-            self.check_time()?;
+        for (position, command) in commands.iter().enumerate() {
+            if position > 0 || !watched.is_empty() {
+                self.check_time()?;
+            }
             self.execute_parsed(command.command(), protocol, out)?;
             self.check_size(out.len())?;
         }
