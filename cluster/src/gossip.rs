@@ -160,10 +160,6 @@ impl Gossip {
         });
         let known = Known::default();
         let peers = tunnel.as_ref().map(|it| it.peers.clone());
-        if let Some(peers) = &peers {
-            // The timers of gossip begin now, and then wake up with all others.
-            peers.ticker().tick(crate::Ticker::BASE_INTERVAL).await;
-        }
         let (tunnel, tunneled) = Tunnel::new(tunnel);
         let udp_losses = Arc::clone(&tunnel.losses);
         let transport =

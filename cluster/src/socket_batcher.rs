@@ -1,12 +1,9 @@
 //! Batched I/O for the client connections of one thread: a turn of the event loop receives for all that are readable, lets
 //! their sessions run, and then sends for all.
 //!
-//! So the owner sees all requests of a batch before the first one is executed, the kernel's code and ours do not evict each
+//! So the owner sees all requests of a turn before the first one is executed, the kernel's code and ours do not evict each
 //! other from the processor's caches, and a client with many connections is woken less often. A session that does not read
 //! stops its client as with a plain socket.
-//!
-//! A large turn receives in several batches, and the sessions of each run before the next one. Otherwise requests that pass
-//! through another task, such as scripts, would leave the processor's caches while they wait.
 //!
 //! With io_uring, each step would be one system call. That saves at most a tenth of the CPU time, which is not worth unsafe
 //! code and a second path that most containers forbid.
@@ -19,7 +16,6 @@ mod socket;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
@@ -38,9 +34,6 @@ use crate::{Accepted, BoxStream, RarelyReady, Tasks};
 /// Maximum number of sockets that are locked together.
 const BATCH_COUNT_MAX: usize = 64;
 
-/// A batch takes no further socket at this size.
-const BATCH_BYTES_MAX: usize = 8 << 10;
-
 /// Maximum size of a batched receive or send. A larger one is not worth a copy.
 const TRANSFER_BYTES_MAX: usize = 16 << 10;
 
@@ -56,7 +49,7 @@ struct Queue<T>(Mutex<Queued<T>>);
 
 struct Queued<T> {
     /// By [`Direction`].
-    sockets: [VecDeque<Arc<Socket<T>>>; 2],
+    sockets: [Vec<Arc<Socket<T>>>; 2],
     waker: Option<Waker>,
     is_waiting: bool,
     is_closed: bool,
@@ -72,8 +65,7 @@ enum Direction {
 struct Driver<T, F> {
     queue: Arc<Queue<T>>,
     buffer: Box<[u8]>,
-    /// The sockets that the current turn has not served yet.
-    sockets: [VecDeque<Arc<Socket<T>>>; 2],
+    sockets: [Vec<Arc<Socket<T>>>; 2],
     on_received: F,
 }
 
@@ -140,7 +132,7 @@ impl<T> Queue<T> {
     fn push(&self, direction: Direction, socket: Arc<Socket<T>>) {
         let mut queued = self.0.lock();
         if !queued.is_closed {
-            queued.sockets[direction as usize].push_back(socket);
+            queued.sockets[direction as usize].push(socket);
             if std::mem::take(&mut queued.is_waiting) {
                 queued.waker.iter().for_each(Waker::wake_by_ref);
             }
@@ -151,28 +143,22 @@ impl<T> Queue<T> {
 impl<T, F: FnMut(&mut dyn Iterator<Item = (&T, &[u8])>)> Driver<T, F> {
     /// Serves the queued sockets. Never ready.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let is_new_turn = self.sockets[Direction::Receive as usize].is_empty();
-        if is_new_turn {
+        let mut sockets = std::mem::take(&mut self.sockets);
+        {
             let mut queued = self.queue.0.lock();
-            std::mem::swap(&mut queued.sockets, &mut self.sockets);
+            std::mem::swap(&mut queued.sockets, &mut sockets);
             queued.is_waiting = true;
             queued.waker.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
         }
-        self.sockets[Direction::Send as usize].drain(..).for_each(|socket| socket.send());
-        let readable = &mut self.sockets[Direction::Receive as usize];
-        let served_count = match &*readable.make_contiguous() {
-            [] => 0,
-            [socket] => {
-                socket.wake_reader();
-                1
+        sockets[Direction::Send as usize].iter().for_each(|socket| socket.send());
+        for batch in sockets[Direction::Receive as usize].chunks(BATCH_COUNT_MAX) {
+            match batch {
+                [socket] => socket.wake_reader(),
+                _ => socket::receive_all(batch, &mut self.buffer, &mut self.on_received),
             }
-            sockets => socket::receive_batch(sockets, &mut self.buffer, &mut self.on_received),
-        };
-        readable.drain(..served_count);
-        // Also after the last of several batches: the wake-up for the next turn may have been used for one of them.
-        if !readable.is_empty() || !is_new_turn {
-            cx.waker().wake_by_ref();
         }
+        sockets.iter_mut().for_each(Vec::clear);
+        self.sockets = sockets;
         Poll::Pending
     }
 }

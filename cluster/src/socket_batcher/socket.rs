@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use super::{BATCH_BYTES_MAX, BATCH_COUNT_MAX, Direction, Queue, TRANSFER_BYTES_MAX};
+use super::{Direction, Queue, TRANSFER_BYTES_MAX};
 
 /// An empty buffer keeps this much memory.
 const KEPT_BYTES_MAX: usize = 4 << 10;
@@ -150,30 +150,21 @@ impl State {
 }
 
 /// Receives for the sockets whose sessions have read all earlier bytes, and wakes the sessions.
-/// Returns the number of sockets that it has served: the first ones.
-pub(super) fn receive_batch<T>(
+pub(super) fn receive_all<T>(
     sockets: &[Arc<Socket<T>>],
     buffer: &mut [u8],
     on_received: &mut impl FnMut(&mut dyn Iterator<Item = (&T, &[u8])>),
-) -> usize {
-    let sockets = &sockets[..sockets.len().min(BATCH_COUNT_MAX)];
+) {
     let mut states = Vec::with_capacity(sockets.len());
-    let mut served_count = 0;
-    let mut bytes = 0;
-    while bytes < BATCH_BYTES_MAX
-        && let Some(socket) = sockets.get(served_count)
-    {
-        served_count += 1;
+    for socket in sockets {
         let mut state = socket.dequeue(Direction::Receive);
         state.reader.iter().for_each(Waker::wake_by_ref);
         if state.received.is_empty() && state.reader.is_some() {
             state.receive(buffer);
-            bytes += state.received.len();
             states.push((&socket.owner, state));
         }
     }
     on_received(&mut states.iter().map(|(owner, state)| (*owner, state.received.as_slice())));
-    served_count
 }
 
 /// Linux reports a full socket as ready only when a third of its buffer is free, which can take minutes. A probe finds less

@@ -113,10 +113,7 @@ impl Defragmenter<'_> {
                 backoff = Backoff::after(counts, remaining_bytes, Instant::now());
             }
             let used_before = std::mem::replace(&mut used_bytes, self.core.memory.used_bytes());
-            match used_bytes == used_before {
-                true => self.core.shared.tick(IDLE_INTERVAL).await,
-                false => sleep(BUSY_INTERVAL).await,
-            }
+            sleep(if used_bytes == used_before { IDLE_INTERVAL } else { BUSY_INTERVAL }).await;
         }
     }
 

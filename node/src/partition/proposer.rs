@@ -30,7 +30,7 @@ use self::in_flight::{InFlight, release_clock_late};
 use crate::partition::admission::AdmittedSteps;
 use crate::partition::context::PartitionContext;
 use crate::partition::eviction::{self, decision::Writes};
-use crate::partition::job::{BackgroundGuard, INLINE_TIME, Job};
+use crate::partition::job::{BackgroundGuard, Job};
 use crate::partition::listener::{ProposedEntry, TrackingId};
 use crate::partition::{Partition, Payload, Source, WriteBatch, WriteError};
 
@@ -120,12 +120,7 @@ pub(crate) async fn serve(
             () = tokio::time::sleep(EVICT_PAUSE), if is_idle && is_over_limit => {}
             () = tokio::time::sleep(DiskPace::POLL_INTERVAL), if is_idle && !held_back.is_empty() => {}
         }
-        // Without a log, a larger entry saves nothing.
-        if batches_count_before.max(batches.len()) > 1 && partition.uses_log()
-            || !jobs.queue.is_empty()
-            || jobs.busy_time >= INLINE_TIME
-        {
-            jobs.busy_time = Duration::ZERO;
+        if batches_count_before.max(batches.len()) > 1 || !jobs.queue.is_empty() {
             collect_ready(&mut queue, &mut batches).await;
         }
         batches_count_before = batches.len();

@@ -30,11 +30,6 @@ impl Partition {
         self.group.sole_after().is_some_and(|index| store.applied_index() > index)
     }
 
-    /// Returns true if all writes need a Raft round at present.
-    pub(super) fn uses_log(&self) -> bool {
-        self.group.sole_after().is_none() || self.group.needs_log() || self.listener.is_active()
-    }
-
     /// Executes a write of about this size at once. Without a slot, it is divided by its keys.
     /// `None`: it was not executed, and must be queued.
     pub(crate) fn write_unlogged(

@@ -35,8 +35,6 @@ pub(super) struct Jobs {
     pub(super) added_bytes: u64,
     /// True if other writes have waited for a long job. The next entry is theirs.
     pub(super) must_yield: bool,
-    /// The time of the evaluations since the proposer has let the event loop poll its sockets.
-    pub(super) busy_time: Duration,
 }
 
 /// Evaluates the first jobs, as many as fit into the entry and into a few milliseconds. `None`: the runtime has
@@ -56,8 +54,7 @@ pub(super) async fn add_jobs(
     draft.is_sending_snapshot = partition.group.is_sending_snapshot();
     let evicted_keys_bytes = draft.size().copied_bytes;
     let mut now = Instant::now();
-    let start = now;
-    let close_at = start + INLINE_TIME;
+    let close_at = now + INLINE_TIME;
     while let Some(batch) = jobs.queue.pop_front() {
         let Some(Payload::Job(mut job)) = batch.claim() else { continue };
         if batch.source.forwarded.as_ref().is_some_and(|it| !it.expects(Some(term))) {
@@ -101,7 +98,6 @@ pub(super) async fn add_jobs(
             break;
         }
     }
-    jobs.busy_time += now - start;
     let DraftSize { weight, copied_bytes, long_bytes, .. } = draft.size();
     jobs.added_bytes = (copied_bytes + long_bytes).saturating_sub(evicted_keys_bytes) as u64;
     entry.is_closed = draft.is_closed;
