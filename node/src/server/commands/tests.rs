@@ -1,6 +1,7 @@
 //! Tests with one node over loopback. The expected replies are those of Redis 7.0.15, except for the
 //! differences that the test names state.
 
+mod allocations;
 mod atomic;
 mod slot_stats;
 
