@@ -20,12 +20,14 @@ static ALLOCATOR: Aligned = Aligned;
 /// threads. Freed pages are returned to the system within 5 s, not 10 as by default; for keys that expire
 /// together, the time of active expiry is added.
 ///
+/// The cache of a thread is trimmed after each MiB of allocations. The default is 64 KiB, the buffer of each message of gossip.
+///
 /// Only on Linux: jemalloc fails to start with these options where it has no background threads, as on macOS.
 #[cfg(target_os = "linux")]
 // SAFETY: jemalloc reads a C string from this symbol, and no other symbol has this name.
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static JEMALLOC_CONF: &[u8; 111] = b"background_thread:true,max_background_threads:1,\
-    narenas:4,dirty_decay_ms:5000,muzzy_decay_ms:0,abort_conf:true\0";
+static JEMALLOC_CONF: &[u8; 140] = b"background_thread:true,max_background_threads:1,\
+    narenas:4,dirty_decay_ms:5000,muzzy_decay_ms:0,tcache_gc_incr_bytes:1048576,abort_conf:true\0";
 
 /// A smaller block that grows is moved by two calls of the thread cache. `realloc` of jemalloc takes four times as long.
 const MOVED_BYTES_MAX: usize = 1024;
