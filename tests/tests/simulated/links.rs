@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Liveness;
 use scatterhoard_node::{ClusterVersion, PersistenceMode, Roles};
-use scatterhoard_tests::sim::Cluster;
 use scatterhoard_tests::sim::Traffic::{Tcp, Udp};
+use scatterhoard_tests::sim::{Cluster, DiskFault};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALL: [usize; 3] = [1, 2, 3];
@@ -158,6 +158,24 @@ fn writes_resume_if_the_longest_log_is_on_a_node_that_cannot_connect() {
         cluster.wait_until("a write", |it| it.send_once(behind, "SET b 1") == "OK");
         assert_eq!(cluster.send_once(behind, "INCR a"), "2", "{mode:?}");
     }
+}
+
+#[test]
+fn a_brief_fault_late_in_a_pause_allows_no_write_with_one_copy() {
+    let builder = Cluster::builder(3).partitions(1).replace_after(20 * SECOND);
+    let mut cluster = builder.persistence(PersistenceMode::EverySecond).build(6710);
+    assert_eq!(cluster.send_once(1, "SET a 1"), "OK");
+    for node in [2, 3] {
+        cluster.kill(node);
+        cluster.disk(node).fail(DiskFault::NewPartitionFiles);
+    }
+    [2, 3].into_iter().for_each(|node| cluster.restart(node));
+    cluster.wait(15 * SECOND);
+    assert_eq!(cluster.send_once(1, "GET a"), "1");
+    cluster.block(Tcp, &[1], &ALL);
+    cluster.wait(15 * SECOND);
+    let refusal = cluster.send_once(1, "SET a 2");
+    assert!(refusal.starts_with("-NOREPLICAS"), "{refusal}");
 }
 
 #[test]
