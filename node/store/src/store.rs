@@ -24,7 +24,7 @@ use crate::snapshot::{SnapshotCursors, SnapshotInstall};
 use crate::table::bucket::NEVER;
 use crate::table::entry_meta::Tag;
 use crate::table::key_hash::KeyHash;
-use crate::table::prefetch::PREFETCH_KEYS_MAX;
+use crate::table::prefetch::{CACHED_ENTRY_BYTES_MAX, PREFETCH_KEYS_MAX};
 use crate::table::slot_table::{SlotTable, Usage};
 use crate::table::writer::Writer;
 use crate::{EventFilter, OpError, Reply, UnixMillis, Write, keys_of_write};
@@ -280,14 +280,14 @@ impl Store {
         *executed_bytes += part.steps_bytes();
         let mut steps = part.steps();
         self.revision += 1;
+        let is_cached = !scope.is_logged && part.steps_bytes() <= CACHED_ENTRY_BYTES_MAX;
         let mut next = Vec::with_capacity(PREFETCH_KEYS_MAX);
         while let Some(step) = steps.next() {
             next.push(step?);
             for step in steps.by_ref().take(PREFETCH_KEYS_MAX - 1) {
                 next.push(step?);
             }
-            // The keys of an entry without a log were used a moment ago.
-            if next.len() > 1 && scope.is_logged {
+            if next.len() > 1 && !is_cached {
                 self.prefetch(&next);
             }
             for step in next.drain(..) {
@@ -440,14 +440,25 @@ impl Store {
         at: usize,
         change: impl FnOnce(&mut SlotTable) -> T,
     ) -> T {
-        let table = &mut self.slots[at];
-        let (before, garbage_before) = (table.usage(), table.garbage_bytes() as u64);
-        let result = change(table);
+        let before = self.totals_of(at);
+        let result = change(&mut self.slots[at]);
+        self.update_totals(at, before);
+        result
+    }
+
+    /// The usage of a slot, and the bytes of its garbage.
+    #[inline]
+    fn totals_of(&self, at: usize) -> (Usage, u64) {
+        (self.slots[at].usage(), self.slots[at].garbage_bytes() as u64)
+    }
+
+    #[inline(always)]
+    fn update_totals(&mut self, at: usize, (before, garbage_before): (Usage, u64)) {
+        let table = &self.slots[at];
         self.usage = self.usage.plus(table.usage()).minus(before);
         self.block_counts.update(at, before, table.usage());
         self.garbage_bytes = self.garbage_bytes + table.garbage_bytes() as u64 - garbage_before;
         self.deadline_min = self.deadline_min.min(table.deadline_min());
-        result
     }
 
     /// Index of the slot, and whether the current log entry still has to change it.
@@ -496,23 +507,20 @@ impl Store {
             self.count_expansions(at, write);
         }
         let (stamp, settings) = (scope.stamp, (self.seed, self.value_bytes_max));
-        let mut events = std::mem::take(&mut self.removals.events);
-        // One value, so that each write passes one pointer to its closure.
-        let mut observers = (self.watches.take(), self.awaited.take(), self.adaptive.take());
-        let (reply, emptied_key, hash_min) = self.update_slot(at, |table| {
-            let (watches, awaited, adaptive) = &mut observers;
-            let on_change = &mut |key: &[u8], hash, change| {
-                watches.iter_mut().for_each(|it| it.record_change(hash, change));
-                awaited.iter_mut().for_each(|it| it.record_change(key, hash));
-            };
-            let mut writer = Writer::new(table, settings, scope, &mut events, on_change);
-            writer.record_history(adaptive.as_deref_mut());
-            let reply = match writer.events.is_enabled() {
-                true => writer.write_with_events(write, effect),
-                false => writer.write_or_repeat(write, effect),
-            };
-            (reply, writer.emptied_key, writer.hash_min)
-        });
+        let before = self.totals_of(at);
+        let on_change = &mut |key: &[u8], hash, change| {
+            self.watches.iter_mut().for_each(|it| it.record_change(hash, change));
+            self.awaited.iter_mut().for_each(|it| it.record_change(key, hash));
+        };
+        let events = &mut self.removals.events;
+        let mut writer = Writer::new(&mut self.slots[at], settings, scope, events, on_change);
+        writer.record_history(self.adaptive.as_deref_mut());
+        let reply = match writer.events.is_enabled() {
+            true => writer.write_with_events(write, effect),
+            false => writer.write_or_repeat(write, effect),
+        };
+        let Writer { emptied_key, hash_min, .. } = writer;
+        self.update_totals(at, before);
         self.sample_write(at, write, hash_min);
         if self.compression.is_some() {
             self.schedule_compression(at, write);
@@ -520,8 +528,6 @@ impl Store {
         if let Some(hash) = emptied_key {
             self.removals.add(hash, Removal { time: stamp, cause: RemovalCause::Deleted });
         }
-        self.removals.events = events;
-        (self.watches, self.awaited, self.adaptive) = observers;
         reply
     }
 

@@ -93,6 +93,7 @@ enum SetKeys {
 }
 
 /// Parses the options of `SET` or `MSETEX`, from this index on.
+#[inline(always)]
 fn set_options(
     request: Request<'_>,
     first: usize,

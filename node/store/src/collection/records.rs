@@ -187,10 +187,11 @@ impl RecordBuffer {
     #[inline]
     pub(crate) fn push(&mut self, parts: &[&[u8]]) {
         const LENGTH_BYTES_MAX: usize = 5;
+        const FIRST_BYTES_MIN: usize = 128;
         let length = parts.iter().map(|part| part.len()).sum();
         match self.bytes.capacity() {
             // Growing an empty vector takes twice as long.
-            0 => self.bytes = Vec::with_capacity(length + LENGTH_BYTES_MAX),
+            0 => self.bytes = Vec::with_capacity(FIRST_BYTES_MIN.max(length + LENGTH_BYTES_MAX)),
             _ => self.bytes.reserve(length + LENGTH_BYTES_MAX),
         }
         match length {

@@ -19,6 +19,9 @@ use crate::{LoggedStep, Step, Store};
 /// Number of keys that are prefetched together. About the number of reads that a processor has in flight.
 pub const PREFETCH_KEYS_MAX: usize = 16;
 
+/// An entry without a log was evaluated a moment ago. Up to this size, its keys are still in the caches.
+pub(crate) const CACHED_ENTRY_BYTES_MAX: usize = 4 << 10;
+
 /// An access that follows soon.
 #[derive(Clone, Copy)]
 pub struct PrefetchedAccess<'a> {
