@@ -15,8 +15,8 @@ use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     DetachedKeys, EntryVersion, LogEntry, LoggedStep, MANY_KEYS_COUNT, MoveRecord, OpError,
-    Overlay, Read, Receipt, Reply, SLICE_KEYS_COUNT, Sort, SortPhase, Store, UnixMillis, Write,
-    encode_flush, encode_receipt, encode_write,
+    Overlay, PREFETCH_KEYS_MAX, PrefetchedAccess, Read, Receipt, Reply, SLICE_KEYS_COUNT, Sort,
+    SortPhase, Store, UnixMillis, Write, encode_flush, encode_receipt, encode_write, prefetch_keys,
 };
 
 use super::admission::Admitted;
@@ -150,6 +150,18 @@ impl Draft {
     /// Locks the store for a read of the current state.
     pub(crate) fn view<T>(&self, read: impl FnOnce(&Overlay, &mut Store) -> T) -> T {
         read(&self.overlay, &mut self.store.lock())
+    }
+
+    /// Loads the first of these keys into the processor's caches.
+    pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        let mut accesses = [None; PREFETCH_KEYS_MAX];
+        for (access, key) in accesses.iter_mut().zip(keys) {
+            *access = Some(PrefetchedAccess { key: Some((Slot::for_key(key), key)), name: &[] });
+        }
+        if accesses[1].is_some() {
+            let store = self.store.lock();
+            prefetch_keys(accesses.iter().flatten().map(|access| (&*store, access)));
+        }
     }
 
     /// As [`Self::view`], in a loop on another thread: the event loop gets the lock next.

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use scatterhoard_command::{AtomicCommand, Command, CommandError, ProgramName, encode_error};
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_ring::Slot;
-use scatterhoard_store::RequestId;
+use scatterhoard_store::{PREFETCH_KEYS_MAX, RequestId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -197,6 +197,10 @@ impl Evaluation {
     ) -> Progress {
         let background_start = (place == Place::Background).then(Instant::now);
         for element in sequence.iter().skip(self.results.len()) {
+            let index = self.results.len();
+            if index.is_multiple_of(PREFETCH_KEYS_MAX) && index + 1 < sequence.len() {
+                draft.prefetch(sequence.script_keys(index..index + PREFETCH_KEYS_MAX));
+            }
             // Such a command is repeated outside of this job, where it has its own limits.
             let may_end_job = !self.results.is_empty() && element.plain_effect().is_some();
             let start = draft.size();

@@ -1,8 +1,9 @@
 //! The commands of a run that wait for the proposer, in their order.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use scatterhoard_command::Command;
+use scatterhoard_command::{AtomicCommand, Command};
 
 use super::job_request::JobRequest;
 use crate::invalidation::tracking::TrackingId;
@@ -65,6 +66,16 @@ impl Sequence {
         } else {
             Writes::Possible
         }
+    }
+
+    /// The first key of each script among the commands with these indexes.
+    pub(super) fn script_keys(&self, indexes: Range<usize>) -> impl Iterator<Item = &[u8]> {
+        let items = &self.items[self.items.partition_point(|it| it.0 < indexes.start)..];
+        let items = items.iter().take_while(move |it| it.0 < indexes.end);
+        items.filter_map(|(_, item)| match item.request.single()?.1 {
+            Command::Atomic(AtomicCommand::Script(call)) => call.keys().first().copied(),
+            _ => None,
+        })
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Element<'_>> {

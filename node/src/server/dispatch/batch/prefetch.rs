@@ -15,15 +15,24 @@ use crate::server::context::ServerContext;
 /// Hashing a longer key or name twice costs more than a prefetch saves.
 const KEY_BYTES_MAX: usize = 256;
 
+/// Requests that are examined at once. Some have no key to prefetch.
+const PEEKED_COUNT_MAX: usize = 4 * PREFETCH_KEYS_MAX;
+
 impl Batch {
     /// Prefetches for the first requests in `buffer`, and returns their length.
     pub(crate) fn prefetch(&self, buffer: &[u8]) -> usize {
+        if self.database.partition().is_some_and(|id| self.routes.led(id).is_none()) {
+            return buffer.len();
+        }
         let mut end = 0;
         let requests = std::iter::from_fn(|| {
             let (words, length) = peek_words(&buffer[end..])?;
             end += length;
             Some((self.database, words))
-        });
+        })
+        .take(PEEKED_COUNT_MAX);
+        // A job prefetches for its scripts. Their keys would leave the caches while other pipelines are parsed.
+        let requests = requests.filter(|(_, words)| !is_script(words[0]));
         prefetch(&self.round.core, &self.routes, requests);
         end
     }
@@ -89,10 +98,11 @@ fn is_equal(key: &[u8], other: &[u8]) -> bool {
 
 /// The word that is probably a key: the first argument, or the third one of `EVAL` and `FCALL`.
 fn key_in(words: [&[u8]; 4]) -> &[u8] {
-    match words[0] {
-        [b'E' | b'e', b'V' | b'v', ..] | [b'F' | b'f', b'C' | b'c', ..] => words[3],
-        _ => words[1],
-    }
+    words[if is_script(words[0]) { 3 } else { 1 }]
+}
+
+fn is_script(name: &[u8]) -> bool {
+    matches!(name, [b'E' | b'e', b'V' | b'v', ..] | [b'F' | b'f', b'C' | b'c', ..])
 }
 
 /// The word that is probably a field or a member: the one after the key, or after the score of a sorted set command.
