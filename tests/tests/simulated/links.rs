@@ -170,8 +170,13 @@ fn a_brief_fault_late_in_a_pause_allows_no_write_with_one_copy() {
         cluster.disk(node).fail(DiskFault::NewPartitionFiles);
     }
     [2, 3].into_iter().for_each(|node| cluster.restart(node));
-    cluster.wait(15 * SECOND);
-    assert_eq!(cluster.send_once(1, "GET a"), "1");
+    cluster.wait_until("a recovery", |it| it.send_once(1, "SET a 1").starts_with("-NOREPLICAS"));
+    // A later change of the controller's leader would restart its timers.
+    cluster.pause(1);
+    cluster.wait(2 * SECOND);
+    cluster.resume(1);
+    cluster.wait(12 * SECOND);
+    assert_ne!(cluster.controller_leader(), 1);
     cluster.block(Tcp, &[1], &ALL);
     cluster.wait(15 * SECOND);
     let refusal = cluster.send_once(1, "SET a 2");
