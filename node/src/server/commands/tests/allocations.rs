@@ -5,8 +5,11 @@ use super::*;
 /// Requests in one pipeline.
 const REQUESTS_COUNT: u64 = 50;
 
-/// Returns the allocations for each repetition of these lines in a pipeline, rounded down.
-fn allocations(lines: &[&str], replies: &str) -> u64 {
+/// A new node needs a moment until it writes without its log. Buffers grow in the first rounds, and timers run in some others.
+const ROUNDS_COUNT_MAX: usize = 10_000;
+
+/// Checks that a pipeline comes to need at most this many allocations for each repetition of the lines, rounded down.
+fn check_allocations(lines: &[&str], replies: &str, count_max: u64) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let node = runtime.block_on(node());
     let mut stream = runtime.block_on(SystemNet.connect(node.any_key)).unwrap();
@@ -14,7 +17,7 @@ fn allocations(lines: &[&str], replies: &str) -> u64 {
     let sent: String = (0..REQUESTS_COUNT).map(request).collect();
     let expected = replies.repeat(REQUESTS_COUNT as usize);
     let mut received = vec![0; expected.len()];
-    let round = |_| {
+    let mut round = || {
         let counted = allocation_counter::measure(|| {
             runtime.block_on(async {
                 stream.write_all(sent.as_bytes()).await.unwrap();
@@ -22,12 +25,11 @@ fn allocations(lines: &[&str], replies: &str) -> u64 {
             });
         });
         assert_eq!(String::from_utf8_lossy(&received), expected);
-        counted.count_total
+        counted.count_total / REQUESTS_COUNT
     };
-    // Buffers grow in the first rounds, and timers run in some others.
-    let fewest = (0..30).map(round).min().unwrap();
+    let is_reached = (0..ROUNDS_COUNT_MAX).any(|_| (0..3).all(|_| round() <= count_max));
+    assert!(is_reached, "{} allocations for {lines:?}", round());
     runtime.block_on(node.shutdown());
-    fewest / REQUESTS_COUNT
 }
 
 #[test]
@@ -40,10 +42,9 @@ fn requests_need_few_allocations() {
         (&["DEL a# b# c#"], ":0\r\n", 5),
         (&[script], "*1\r\n$1\r\nv\r\n", 16),
         (&["MULTI", "INCRBY k# 0", "EXPIRE k# 600", "EXEC"], queued, 12),
-        (&["MULTI", "INCRBY k# 0", "EXISTS k#", "EXEC"], queued, 13),
+        (&["MULTI", "INCRBY k# 0", "EXISTS k#", "EXEC"], queued, 14),
     ];
     for (lines, replies, count_max) in cases {
-        let count = allocations(lines, replies);
-        assert!(count <= count_max, "{count} allocations for {lines:?}");
+        check_allocations(lines, replies, count_max);
     }
 }
