@@ -17,7 +17,8 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::Target;
 use scatterhoard_replication::{RaftReplica, ReplicaSpec};
 use scatterhoard_ring::{
-    ChangeError, ClusterMap, GroupId, LeaderReport, LeaderReports, MapChange, NodeId, ReplicaId,
+    ChangeError, ClusterMap, GroupId, LeaderReport, LeaderReports, MapChange, MemberState, NodeId,
+    ReplicaId,
 };
 use tokio::time::Instant;
 use tracing::{error, info, warn};
@@ -228,13 +229,37 @@ async fn replace_replica(
         ReplaceDecision::Done => return Ok(()),
         ReplaceDecision::Refused(reason) => return Err(reason.to_owned()),
     }
-    let change = MapChange::ReplaceReplica { group, replica };
-    warn!(?change, node = %from, "replacing a replica whose Raft core failed");
-    match controller_client::propose(core, &change).await {
-        Ok(Ok(_) | Err(ChangeError::NoReplica { .. })) => Ok(()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(error) => Err(error.to_string()),
+    for change in replacement(&map, from, (group, replica)) {
+        warn!(?change, node = %from, "replacing a replica whose Raft core failed");
+        match controller_client::propose(core, &change).await {
+            Ok(Ok(_) | Err(ChangeError::NoReplica { .. } | ChangeError::Unchanged)) => {}
+            Ok(Err(error)) => return Err(error.to_string()),
+            Err(error) => return Err(error.to_string()),
+        }
     }
+    Ok(())
+}
+
+/// The changes that give a node a new replica instead of this one.
+///
+/// The map does not replace the only planned replica. But during a move or a reduction, the group still works on others. Then
+/// the plan names another node for a moment, and returns with a new id.
+fn replacement(
+    map: &ClusterMap,
+    node: NodeId,
+    (group, replica): (GroupId, ReplicaId),
+) -> Vec<MapChange> {
+    let sole = map.placement(group).filter(|it| it.replicas.len() == 1);
+    let other = map.members.values().find(|it| it.node != node && it.state == MemberState::Active);
+    let Some((placement, other)) = sole.zip(other) else {
+        return vec![MapChange::ReplaceReplica { group, replica }];
+    };
+    let place = |node| MapChange::SetPlacement {
+        group,
+        nodes: vec![node],
+        leader: placement.leader.map(|_| node),
+    };
+    vec![place(other.node), place(node)]
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -276,7 +301,7 @@ fn decide(
 #[cfg(test)]
 mod tests {
     use scatterhoard_ring::{
-        ClusterId, ClusterSettings, Endpoints, Epoch, Generation, Member, MemberState, PartitionId,
+        ClusterId, ClusterSettings, Endpoints, Epoch, Generation, Member, PartitionId,
     };
 
     use super::*;

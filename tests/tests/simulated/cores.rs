@@ -58,6 +58,19 @@ fn a_leader_with_a_failed_core_is_replaced_while_writes_continue() {
 }
 
 #[test]
+fn the_only_planned_replica_is_replaced_while_others_still_serve() {
+    let mut cluster = Cluster::builder(3).partitions(1).build(47);
+    cluster.set("k", "v").acked();
+    let leader = cluster.leader_of("k");
+    cluster.kill_core(leader, "k");
+    cluster.wait_until("another leads", |cluster| cluster.leader_of("k") != leader);
+    assert_eq!(cluster.set_replicas(leader, 1, 1), Ok(()));
+    wait_until_replaced(&mut cluster, leader);
+    cluster.wait_stable();
+    assert_eq!(cluster.get("k").as_deref(), Some("v"));
+}
+
+#[test]
 fn controller_voters_with_failed_cores_are_replaced() {
     let mut cluster = Cluster::builder(3).partitions(1).build(42);
     let leader = cluster.controller_leader();
