@@ -168,13 +168,7 @@ fn check_flags(core: &ControlContext) {
     let current = ClusterSetting::current(core);
     for flag in ClusterSetting::of_flags(&core.shared.config) {
         let is_added = matches!(flag, ClusterSetting::NoEvictionDatabases(_));
-        let is_implied = flag == ClusterSetting::DividePlainMulti(true)
-            && core.shared.config.sharded_database.is_some();
-        if !is_added
-            && !is_implied
-            && !ClusterSetting::DEFAULTS.contains(&flag)
-            && !current.contains(&flag)
-        {
+        if !is_added && !ClusterSetting::DEFAULTS.contains(&flag) && !current.contains(&flag) {
             let (name, value) = (flag.name(), flag.value());
             warn!("--{name} applies only to a new cluster; send `CONFIG SET {name} {value}`");
         }

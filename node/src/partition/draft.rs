@@ -37,6 +37,9 @@ const IMAGE_BYTES_MAX: usize = 256 << 10;
 /// The same during a snapshot. To make or apply such an image takes a few milliseconds.
 const SNAPSHOT_IMAGE_BYTES_MAX: usize = 8 << 20;
 
+/// Hashing a longer key or name twice costs more than a prefetch saves.
+pub(crate) const PREFETCHED_KEY_BYTES_MAX: usize = 256;
+
 /// Reason why a write was not added to a draft, which must be rolled back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NotLogged {
@@ -152,8 +155,9 @@ impl Draft {
         read(&self.overlay, &mut self.store.lock())
     }
 
-    /// Loads the first of these keys into the processor's caches.
+    /// Loads up to [`PREFETCH_KEYS_MAX`] short keys into the processor's caches.
     pub(crate) fn prefetch<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
+        let keys = keys.filter(|key| key.len() <= PREFETCHED_KEY_BYTES_MAX);
         let mut accesses = [None; PREFETCH_KEYS_MAX];
         for (access, key) in accesses.iter_mut().zip(keys) {
             *access = Some(PrefetchedAccess { key: Some((Slot::for_key(key), key)), name: &[] });

@@ -8,12 +8,10 @@ use scatterhoard_ring::{Database, DatabaseSlot, Slot};
 use scatterhoard_store::{PREFETCH_KEYS_MAX, PrefetchedAccess, prefetch_keys};
 
 use super::Batch;
+use crate::partition::draft::PREFETCHED_KEY_BYTES_MAX;
 use crate::partition::routing_table::RoutingTable;
 use crate::server::clients::Client;
 use crate::server::context::ServerContext;
-
-/// Hashing a longer key or name twice costs more than a prefetch saves.
-const KEY_BYTES_MAX: usize = 256;
 
 /// Requests that are examined at once. Some have no key to prefetch.
 const PEEKED_COUNT_MAX: usize = 4 * PREFETCH_KEYS_MAX;
@@ -65,7 +63,7 @@ fn prefetch<'r>(
     let requests = requests.filter(|(_, words)| !words[1].is_empty());
     for (located, (database, words)) in keys.iter_mut().zip(requests) {
         let key = key_in(words);
-        if key.len() > KEY_BYTES_MAX {
+        if key.len() > PREFETCHED_KEY_BYTES_MAX {
             continue;
         }
         let name = name_in(words);
@@ -108,5 +106,5 @@ fn is_script(name: &[u8]) -> bool {
 /// The word that is probably a field or a member: the one after the key, or after the score of a sorted set command.
 fn name_in(words: [&[u8]; 4]) -> &[u8] {
     let ([[b'Z' | b'z', ..], _, _, name @ [_, ..]] | [_, _, name, _]) = words;
-    if name.len() > KEY_BYTES_MAX { &[] } else { name }
+    if name.len() > PREFETCHED_KEY_BYTES_MAX { &[] } else { name }
 }

@@ -61,10 +61,8 @@ impl Evaluator<'_> {
             return Ok(());
         }
         reply.array(commands.len());
-        for (position, command) in commands.iter().enumerate() {
-            if position > 0 || !watched.is_empty() {
-                self.check_time()?;
-            }
+        for command in commands {
+            self.check_time()?;
             self.execute_parsed(command.command(), protocol, out)?;
             self.check_size(out.len())?;
         }
