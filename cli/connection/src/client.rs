@@ -82,11 +82,13 @@ impl Client {
         let encoded = self.stream.encode(pipeline.requests())?;
         // A server may stop reading until its replies are read.
         std::thread::scope(|scope| {
-            // If this fails, replies are missing, which is reported.
-            scope.spawn(move || socket.write_all(&encoded));
-            self.receive_all(pipeline.commands_count()).inspect_err(|_| {
+            let writer = scope.spawn(move || socket.write_all(&encoded));
+            let replies = self.receive_all(pipeline.commands_count()).inspect_err(|_| {
                 let _already_closed = self.stream.socket().shutdown(Shutdown::Both);
-            })
+            });
+            // A dropped handle would detach the thread. If it exits at that moment, glibc may read its unmapped stack.
+            let _reported_as_missing_replies = writer.join();
+            replies
         })
     }
 

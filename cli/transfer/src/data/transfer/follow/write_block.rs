@@ -60,8 +60,11 @@ impl UndoState {
             }
         };
         thread::scope(|scope| {
-            for (endpoint, commands) in std::mem::take(&mut self.commands).into_values() {
-                scope.spawn(move || release(endpoint, commands));
+            let start = |(endpoint, commands)| scope.spawn(move || release(endpoint, commands));
+            let threads =
+                Vec::from_iter(std::mem::take(&mut self.commands).into_values().map(start));
+            for thread in threads {
+                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             }
         });
     }
