@@ -360,7 +360,7 @@ impl Draft {
         let is_divided = self.has_slices() && write.has_many_keys();
         match is_divided.then(|| write.division()).flatten() {
             Some(division) => {
-                division.slices(SLICE_KEYS_COUNT).iter().for_each(|part| self.log(slot, part));
+                division.slices(SLICE_KEYS_COUNT).for_each(|part| self.log(slot, &part));
             }
             None => self.log(slot, write),
         }

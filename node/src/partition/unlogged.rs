@@ -30,12 +30,12 @@ impl Partition {
         self.group.sole_after().is_some_and(|index| store.applied_index() > index)
     }
 
-    /// Executes a write of about this size at once. Without a slot, it is divided by its keys.
+    /// Executes a write of about this size at once. It has one slot, or one for each key.
     /// `None`: it was not executed, and must be queued.
     pub(crate) fn write_unlogged(
         &self,
         core: &PartitionContext,
-        (slot, admitted): (Option<Slot>, &Admitted<'_, '_>),
+        (slots, admitted): (&[Slot], &Admitted<'_, '_>),
         (fence, now): (Option<&Fence>, Instant),
         bytes: usize,
     ) -> Option<Reply<'static>> {
@@ -70,9 +70,9 @@ impl Partition {
             store.skip_receipts(fence.request.time);
         }
         let time = self.time(now);
-        let reply = self.change(&mut store, |store| match slot {
-            Some(slot) => store.write_unlogged(slot, write, time),
-            None => store.write_unlogged_across_slots(write, time),
+        let reply = self.change(&mut store, |store| match *slots {
+            [slot] => store.write_unlogged(slot, write, time),
+            _ => store.write_unlogged_across_slots(slots, write, time),
         });
         Some(reply.unwrap_or(Reply::Error(OpError::InDoubt)))
     }

@@ -30,7 +30,6 @@ use crate::partition::admission::Admitted;
 use crate::partition::{Partition, weight};
 use crate::server::errors::ErrorReply;
 use crate::server::request_limits::fits_into_log;
-use crate::stats::distinct_slots;
 
 /// A write that copies or visits more bytes is no part of a job with other commands: a job executes it twice.
 const JOINED_WRITE_BYTES_MAX: usize = 256 << 10;
@@ -185,7 +184,7 @@ impl Run {
             expansion_bytes = self.partition.store.lock().expansion_bytes(write);
             round.read_work_bytes += EXPANSION_COST * expansion_bytes;
         }
-        if let Some(joined) = self.write_now(round, Some(slot), &admitted, bytes) {
+        if let Some(joined) = self.write_now(round, &[slot], &admitted, bytes) {
             return joined;
         }
         self.queue_step(round, slot, admitted, bytes);
@@ -198,7 +197,7 @@ impl Run {
     fn write_now(
         &self,
         round: &mut Round,
-        slot: Option<Slot>,
+        slots: &[Slot],
         admitted: &Admitted<'_, '_>,
         bytes: usize,
     ) -> Option<Joined> {
@@ -209,7 +208,7 @@ impl Run {
         let fence = round.context.peer.as_ref().map(|peer| &peer.fence);
         let core = &round.core.partitions;
         let reply =
-            self.partition.write_unlogged(core, (slot, admitted), (fence, round.now), bytes)?;
+            self.partition.write_unlogged(core, (slots, admitted), (fence, round.now), bytes)?;
         Some(Joined::Answered(round.put_reply(&reply)))
     }
 
@@ -221,15 +220,20 @@ impl Run {
         args: Args<'_>,
         write: &Write<'_>,
     ) -> Option<Joined> {
+        self.partition.group.sole_after()?;
         write.division().filter(|_| !write.has_many_keys())?;
         let bytes = args.iter().map(<[u8]>::len).sum();
         if bytes > JOINED_WRITE_BYTES_MAX || !self.check_leader(round) {
             return None;
         }
+        let mut slots = Vec::from_iter(keys_of_write(write).map(Slot::for_key));
+        slots.iter().for_each(|&slot| round.core.shared.stats.slots.prefetch(slot));
         let buffer = &mut Vec::new();
         let joined =
-            self.write_now(round, None, &self.partition.admit(write, buffer).ok()?, bytes)?;
-        distinct_slots(keys_of_write(write)).for_each(|slot| self.count(round, slot));
+            self.write_now(round, &slots, &self.partition.admit(write, buffer).ok()?, bytes)?;
+        slots.sort_unstable();
+        slots.dedup();
+        slots.into_iter().for_each(|slot| self.count(round, slot));
         round.read_work_bytes += args.len() * KEY_WORK_BYTES;
         Some(joined)
     }

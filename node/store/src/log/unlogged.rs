@@ -6,7 +6,7 @@
 use scatterhoard_ring::Slot;
 
 use crate::store::EntryScope;
-use crate::{CorruptEntry, EntryVersion, LogEntry, Reply, Store, UnixMillis, Write, keys_of_write};
+use crate::{CorruptEntry, EntryVersion, LogEntry, Reply, Store, UnixMillis, Write};
 
 impl Store {
     /// Index of the last applied log entry.
@@ -50,19 +50,23 @@ impl Store {
         Ok(reply)
     }
 
-    /// As [`Self::write_unlogged`], for a write with keys in any slots of the store. Each key is one step.
+    /// As [`Self::write_unlogged`], for a write with keys in any slots of the store. `slots` has one for each key, which
+    /// becomes one step.
     ///
     /// # Errors
     /// As [`Self::apply`], or the write has no [division](Write::division).
     pub fn write_unlogged_across_slots(
         &mut self,
+        slots: &[Slot],
         write: &Write<'_>,
         now: UnixMillis,
     ) -> Result<Reply<'static>, CorruptEntry> {
         let parts = write.division().ok_or(CorruptEntry("a step with several slots"))?.slices(1);
+        // Only the tables: for a few keys, the search for their items costs what it saves.
+        slots.iter().filter_map(|&it| self.slot_index(it)).for_each(|at| self.slots[at].prefetch());
         let mut whole = Reply::Ok;
-        for (key, part) in keys_of_write(write).zip(&parts) {
-            whole = match (whole, self.write_unlogged(Slot::for_key(key), part, now)?) {
+        for (at, part) in parts.enumerate() {
+            whole = match (whole, self.write_unlogged(slots[at], &part, now)?) {
                 (Reply::Int(sum), Reply::Int(count)) => Reply::Int(sum + count),
                 (_, reply) => reply,
             };

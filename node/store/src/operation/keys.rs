@@ -101,16 +101,13 @@ pub enum Division<'r, 'a, Op> {
 
 impl<'a, Op> Division<'_, 'a, Op> {
     /// Parts with at most `keys_count` keys each, in their order.
-    #[must_use]
-    pub fn slices(self, keys_count: usize) -> Vec<Op> {
-        match self {
+    pub fn slices(self, keys_count: usize) -> impl Iterator<Item = Op> {
+        (0..).map_while(move |at| match self {
             Self::Counted(_, keys, part) | Self::Listed(_, keys, part) => {
-                keys.chunks(keys_count).map(|keys| part(keys.to_vec())).collect()
+                Some(part(keys.chunks(keys_count).nth(at)?.to_vec()))
             }
-            Self::Paired(_, pairs, part) => {
-                pairs.chunks(keys_count).map(|pairs| part(pairs.to_vec())).collect()
-            }
-        }
+            Self::Paired(_, pairs, part) => Some(part(pairs.chunks(keys_count).nth(at)?.to_vec())),
+        })
     }
 
     /// The words of a request for the whole operation.
