@@ -35,6 +35,8 @@ pub(crate) struct ControlContext {
     pub(crate) invalidation: Arc<InvalidationContext>,
     /// From the start of the membership until the shutdown.
     pub(crate) gossip: Mutex<Option<Gossip>>,
+    /// One permit. The planner would undo the intermediate placement of a replacement.
+    pub(crate) placement_turn: tokio::sync::Semaphore,
     pub(crate) health: HealthMonitor,
     pub(crate) links: OwnLinks,
     /// Reports of the partition leaders, for the controller.
@@ -69,6 +71,7 @@ impl ControlContext {
             partitions: Arc::clone(&invalidation.partitions),
             join_list: JoinList::new(&invalidation.shared.config.join),
             gossip: Mutex::default(),
+            placement_turn: tokio::sync::Semaphore::new(1),
             health: HealthMonitor::new(
                 Instant::now(),
                 Arc::clone(&invalidation.shared.standstills),

@@ -201,6 +201,7 @@ fn disconnected(core: &ControlContext, nodes: &BTreeSet<NodeId>) -> BTreeSet<Nod
 }
 
 async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembers) {
+    let _turn = core.placement_turn.acquire().await;
     let view = Arc::clone(&core.partitions.views.borrow());
     let mut alive: BTreeSet<_> = view.alive.keys().copied().collect();
     alive.insert(core.shared.node);

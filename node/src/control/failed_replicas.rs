@@ -223,6 +223,7 @@ async fn replace_replica(
     group: GroupId,
     replica: ReplicaId,
 ) -> Result<(), String> {
+    let _turn = core.placement_turn.acquire().await;
     let map = core.shared.cluster_map.newest().ok_or("no cluster map yet")?;
     match decide(&map, &core.leader_reports.reports(), from, (group, replica)) {
         ReplaceDecision::Granted => {}
@@ -243,7 +244,8 @@ async fn replace_replica(
 /// The changes that give a node a new replica instead of this one.
 ///
 /// The map does not replace the only planned replica. But during a move or a reduction, the group still works on others. Then
-/// the plan names another node for a moment, and returns with a new id.
+/// the plan also names another node for a moment. It never names only that node, which may be dead or full: the controller
+/// can fail between two changes.
 fn replacement(
     map: &ClusterMap,
     node: NodeId,
@@ -251,15 +253,11 @@ fn replacement(
 ) -> Vec<MapChange> {
     let sole = map.placement(group).filter(|it| it.replicas.len() == 1);
     let other = map.members.values().find(|it| it.node != node && it.state == MemberState::Active);
-    let Some((placement, other)) = sole.zip(other) else {
-        return vec![MapChange::ReplaceReplica { group, replica }];
-    };
-    let place = |node| MapChange::SetPlacement {
-        group,
-        nodes: vec![node],
-        leader: placement.leader.map(|_| node),
-    };
-    vec![place(other.node), place(node)]
+    let replace = MapChange::ReplaceReplica { group, replica };
+    let Some((placement, other)) = sole.zip(other) else { return vec![replace] };
+    let place =
+        |nodes| MapChange::SetPlacement { group, nodes, leader: placement.leader.map(|_| node) };
+    vec![place(vec![node, other.node]), replace, place(vec![node])]
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -359,6 +357,20 @@ mod tests {
             bytes: 0,
         };
         LeaderReports::from([(GROUP, report)])
+    }
+
+    #[test]
+    fn the_node_of_a_sole_replica_stays_in_the_plan_after_each_change() {
+        let (mut map, replicas) = map();
+        let sole =
+            MapChange::SetPlacement { group: GROUP, nodes: vec![node(2)], leader: Some(node(2)) };
+        map.apply_change(10, &sole).unwrap();
+        for (index, change) in (11..).zip(replacement(&map, node(2), (GROUP, replicas[1]))) {
+            map.apply_change(index, &change).unwrap();
+            assert!(map.placement(GROUP).unwrap().replica_on(node(2)).is_some(), "{change:?}");
+        }
+        let ids = Vec::from_iter(map.placement(GROUP).unwrap().ids());
+        assert!(matches!(ids[..], [id] if !replicas.contains(&id)), "{ids:?}");
     }
 
     #[test]
