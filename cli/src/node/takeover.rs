@@ -78,7 +78,7 @@ async fn import(
         "it has changed during the import; stop the Redis that writes it, and start again"
     );
     // Before the import ends: a start that found saved keys beside unknown files would stop.
-    node.record_files(files).await;
+    node.record_files(files.imported()).await;
     if settings.config.data_dir.is_some() {
         info!("import: saving the keys");
     }

@@ -157,6 +157,15 @@ impl RedisFolder {
         self.update_record(|_| {})
     }
 
+    /// Returns true if the last export of a sharded cluster had all keys, and not only those that this node leads.
+    pub(crate) fn has_all_keys(&self) -> Result<bool, FileError> {
+        Ok(self.read_record()?.has_all_keys)
+    }
+
+    pub(crate) fn set_has_all_keys(&self, has_all_keys: bool) -> Result<(), FileError> {
+        self.update_record(|record| record.has_all_keys = has_all_keys)
+    }
+
     /// Records that no start must load the files of this node. Returns true if one would have.
     pub(crate) fn end_only_copy(&self) -> Result<bool, FileError> {
         let mut record = self.read_record()?;

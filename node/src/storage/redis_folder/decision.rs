@@ -28,8 +28,6 @@ pub(super) struct Facts {
     pub(super) own_keys: OwnKeys,
     /// False without a record, and with one of release 0.1.2, which may lack files that it has ignored.
     pub(super) has_complete_record: bool,
-    /// True with `--join`.
-    pub(super) joins: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +48,7 @@ pub(super) fn decide(facts: Facts) -> Decision {
             Decision::KeepAndWarn
         }
         (OwnKeys::Saved, Files::Older | Files::Newer) | (_, Files::Unreadable) => Decision::Refuse,
-        (OwnKeys::Absent, Files::Recorded(Role::OnlyCopy)) if !facts.joins => Decision::Import,
+        (OwnKeys::Absent, Files::Recorded(Role::OnlyCopy)) => Decision::Import,
         // A cluster has continued from these keys, so they would bring back deleted ones.
         (OwnKeys::Absent, Files::Recorded(_)) => Decision::Keep,
         (OwnKeys::Absent, Files::Older | Files::Newer) | (OwnKeys::UnfinishedImport, _) => {
@@ -67,22 +65,21 @@ mod tests {
     #[test]
     fn each_state_of_the_files_has_a_decision() {
         let cases = [
-            (OwnKeys::Absent, true, false),
-            (OwnKeys::Absent, true, true),
-            (OwnKeys::UnfinishedImport, true, false),
-            (OwnKeys::Saved, true, false),
-            (OwnKeys::Saved, false, false),
+            (OwnKeys::Absent, true),
+            (OwnKeys::UnfinishedImport, true),
+            (OwnKeys::Saved, true),
+            (OwnKeys::Saved, false),
         ];
         for (files, expected) in [
-            (Files::Recorded(Role::Seen), [Keep, Keep, Import, Keep, Keep]),
-            (Files::Recorded(Role::Export), [Keep, Keep, Import, Keep, Keep]),
-            (Files::Recorded(Role::OnlyCopy), [Import, Keep, Import, Keep, Keep]),
-            (Files::Newer, [Import, Import, Import, Refuse, Refuse]),
-            (Files::Older, [Import, Import, Import, Refuse, KeepAndWarn]),
-            (Files::Unreadable, [Refuse, Refuse, Refuse, Refuse, KeepAndWarn]),
+            (Files::Recorded(Role::Seen), [Keep, Import, Keep, Keep]),
+            (Files::Recorded(Role::Export), [Keep, Import, Keep, Keep]),
+            (Files::Recorded(Role::OnlyCopy), [Import, Import, Keep, Keep]),
+            (Files::Newer, [Import, Import, Refuse, Refuse]),
+            (Files::Older, [Import, Import, Refuse, KeepAndWarn]),
+            (Files::Unreadable, [Refuse, Refuse, Refuse, KeepAndWarn]),
         ] {
-            let decisions = cases.map(|(own_keys, has_complete_record, joins)| {
-                decide(Facts { files, own_keys, has_complete_record, joins })
+            let decisions = cases.map(|(own_keys, has_complete_record)| {
+                decide(Facts { files, own_keys, has_complete_record })
             });
             assert_eq!(decisions, expected, "{files:?}");
         }

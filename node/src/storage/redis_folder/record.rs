@@ -15,6 +15,7 @@ use super::{NewFile, at};
 use crate::storage::FileError;
 
 const COMPLETE_LINE: &str = "complete";
+const ALL_KEYS_LINE: &str = "all-keys";
 
 /// Bytes at each end of a file that are a part of its fingerprint. RDB begins with a time, and ends with a checksum. An
 /// append-only file only grows.
@@ -23,7 +24,7 @@ const SAMPLE_BYTES: u64 = 4096;
 /// The meaning of a file for this node. Files that belong together have the lowest of their roles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
-    /// Another program has written it. A start has imported it, or has continued without it.
+    /// Another program or an earlier cluster has written it. A start has imported it, or has continued without it.
     Seen,
     /// This node has written it, for backup jobs.
     Export,
@@ -61,6 +62,8 @@ impl Fingerprint {
 pub(super) struct Record {
     /// True if a start has recorded all files that it found. Any other file has then come later.
     pub(super) is_complete: bool,
+    /// True if the last export of a sharded cluster had all keys, and not only those that this node leads.
+    pub(super) has_all_keys: bool,
     pub(super) roles: BTreeMap<Fingerprint, Role>,
 }
 
@@ -79,7 +82,8 @@ impl Record {
             })
         };
         let is_complete = text.lines().any(|it| it == COMPLETE_LINE);
-        Ok(Self { is_complete, roles: text.lines().filter_map(entry).collect() })
+        let has_all_keys = text.lines().any(|it| it == ALL_KEYS_LINE);
+        Ok(Self { is_complete, has_all_keys, roles: text.lines().filter_map(entry).collect() })
     }
 
     pub(super) fn write(&self, path: &Path) -> Result<(), FileError> {
@@ -100,6 +104,9 @@ impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (Fingerprint(hash), role) in &self.roles {
             writeln!(f, "{}{hash:016x}", role.prefix())?;
+        }
+        if self.has_all_keys {
+            writeln!(f, "{ALL_KEYS_LINE}")?;
         }
         if self.is_complete { writeln!(f, "{COMPLETE_LINE}") } else { Ok(()) }
     }

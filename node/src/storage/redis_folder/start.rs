@@ -20,6 +20,8 @@ pub struct FoundFiles {
     loaded: Vec<Fingerprint>,
     /// Those that Redis would load after an edit of `appendonly`. Only the first record gets them.
     others: Vec<Fingerprint>,
+    /// Files with keys that exist nowhere else. Unless they are imported, the next save sets them aside.
+    only_copies: Vec<Fingerprint>,
 }
 
 impl FoundFiles {
@@ -36,8 +38,10 @@ impl FoundFiles {
         });
         let unrecorded = folder.all_groups(&folder.paths.dir).filter(|_| !record.is_complete);
         let others = unrecorded.filter_map(|it| folder.fingerprints(&it).ok()).flatten().collect();
+        let only_copies = record.roles.iter().filter(|(_, role)| **role == Role::OnlyCopy);
+        let only_copies = only_copies.map(|(&fingerprint, _)| fingerprint).collect();
         let Some(path) = config.takeover.take() else {
-            let found = Self { folder, path: None, loaded: Vec::new(), others };
+            let found = Self { folder, path: None, loaded: Vec::new(), others, only_copies };
             return Ok(config.data_dir.is_some().then_some(found));
         };
         let read = folder.read_group(&path);
@@ -45,12 +49,8 @@ impl FoundFiles {
             Ok((group, fingerprints)) => folder.compare(group, fingerprints, &record),
             Err(_) => Files::Unreadable,
         };
-        let decision = decide(Facts {
-            files,
-            own_keys: folder.own_keys(),
-            has_complete_record: record.is_complete,
-            joins: !config.join.is_empty(),
-        });
+        let own_keys = folder.own_keys();
+        let decision = decide(Facts { files, own_keys, has_complete_record: record.is_complete });
         let loaded = match read {
             Ok((_, fingerprints)) => fingerprints,
             Err(error) if decision == Decision::Refuse => {
@@ -64,8 +64,19 @@ impl FoundFiles {
             }
         };
         folder.report(decision, &path)?;
+        if matches!((decision, own_keys), (Decision::Keep, OwnKeys::Absent))
+            && config.join.is_empty()
+        {
+            warn!("this node starts without keys, unless other nodes of its cluster still run");
+        }
         config.takeover = (decision == Decision::Import).then(|| path.clone());
-        Ok(Some(Self { folder, path: Some(path), loaded, others }))
+        Ok(Some(Self { folder, path: Some(path), loaded, others, only_copies }))
+    }
+
+    /// Notes that the node has loaded the files, so that its saves may replace those that it has written.
+    #[must_use]
+    pub fn imported(self) -> Self {
+        Self { only_copies: Vec::new(), ..self }
     }
 
     /// Returns true if a program, such as a Redis that still runs, has changed the files since they were found.
@@ -83,6 +94,7 @@ impl RedisFolder {
     pub(crate) fn record_found(&self, found: &FoundFiles) -> Result<(), FileError> {
         self.update_record(|record| {
             record.is_complete = true;
+            record.roles.extend(found.only_copies.iter().map(|&it| (it, Role::Seen)));
             for &fingerprint in found.loaded.iter().chain(&found.others) {
                 record.roles.entry(fingerprint).or_insert(Role::Seen);
             }
@@ -133,7 +145,7 @@ impl RedisFolder {
     fn report(&self, decision: Decision, path: &Path) -> Result<(), StartError> {
         let remedy = match &self.data_dir {
             Some(folder) => format!(
-                "stop all nodes, and move {} away, and the data folders of the other nodes",
+                "stop all nodes, and move the data folder of each one away (here {})",
                 folder.display()
             ),
             None => {

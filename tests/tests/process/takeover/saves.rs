@@ -160,6 +160,48 @@ fn without_persistence_a_node_loads_its_last_dump_until_it_has_another_member() 
 }
 
 #[test]
+fn a_node_with_a_join_list_creates_no_empty_cluster_beside_its_only_copy() {
+    let mut site = Site::new("save \"\"");
+    site.start();
+    site.server().run("SET k saved");
+    site.server().run("SAVE");
+    site.stop();
+    site.launch(&["--join", &site.cluster.ports(0).peer().to_string()]);
+    site.wait_for_log("creates no cluster");
+    site.restart();
+    assert_eq!(site.server().run("GET k"), Value::bulk("saved"));
+    site.server().run("SAVE");
+    assert!(!site.has("redis-originals"));
+}
+
+#[test]
+fn an_only_copy_that_a_start_has_not_loaded_is_set_aside() {
+    let mut site = Site::new("save \"\"");
+    site.start();
+    site.server().run("SET k saved");
+    site.server().run("SAVE");
+    let saved = site.read("dump.rdb");
+    site.stop();
+    site.cluster.add_node(&["--any-key-database-0", "unsharded"]);
+    site.launch(&["--join", &site.cluster.ports(1).peer().to_string()]);
+    site.wait_for_log(UP);
+    site.server().run("SAVE");
+    assert!(site.read("redis-originals/dump.rdb") == saved);
+}
+
+#[test]
+fn an_automatic_dump_covers_the_keys_of_the_last_command_also_after_a_restart() {
+    let mut site = Site::new("cluster-enabled yes\nsave 3600 1");
+    site.start();
+    site.server().run("SAVE");
+    Server::open(site.addr(), 1).run("SET k in-database-1");
+    site.stop();
+    site.configure("cluster-enabled yes\nsave 1 1");
+    site.start();
+    site.wait_for_dump_with("in-database-1");
+}
+
+#[test]
 fn a_rewrite_gives_append_only_files_with_which_redis_continues() {
     let (mut site, original) = (Site::new("appendonly yes"), commands("SET k old"));
     site.write(AOF, &original);

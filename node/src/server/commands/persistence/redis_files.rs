@@ -71,8 +71,6 @@ struct State {
     /// The time of a `save` rule counts from here.
     exported_at: Instant,
     paused_until: Instant,
-    /// The port of the last command. An automatic export covers the same keys.
-    port: Origin,
     has_written: bool,
     /// False if the record has no file that a start would load.
     may_have_only_copy: bool,
@@ -89,7 +87,7 @@ pub(super) struct Failure {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Cause {
-    Command,
+    Command(Origin),
     Snapshot,
 }
 
@@ -135,7 +133,6 @@ impl RedisFiles {
             covered_indexes: (!shared.is_persistent()).then(Indexes::new),
             exported_at: shared.started,
             paused_until: shared.started,
-            port: Origin::Cluster,
             has_written: false,
             may_have_only_copy: true,
             failure: None,
@@ -168,8 +165,7 @@ impl RedisFiles {
         kind: FileKind,
     ) -> Result<(), String> {
         let _turn = self.turn.acquire().await;
-        self.state.lock().port = port;
-        self.write(core, &[kind], Cause::Command).await.map_err(|error| {
+        self.write(core, &[kind], Cause::Command(port)).await.map_err(|error| {
             match core.shared.is_persistent() {
                 true => format!("the data files are saved, but those of Redis are not: {error}"),
                 false => format!("the save failed: {error}"),
@@ -322,14 +318,7 @@ impl RedisFiles {
     ) -> Result<(), WriteError> {
         let mut options = ExportOptions::default();
         options.version = version;
-        // The cluster port of a standalone node has none of the keys that the files stand for.
-        let map = core.shared.cluster_map.newest();
-        let is_sharded = map.is_some_and(|it| it.settings.any_key_database_0 == Sharding::Sharded);
-        let port = if is_sharded && role(core) != Role::OnlyCopy {
-            self.state.lock().port
-        } else {
-            Origin::AnyKey
-        };
+        let port = self.choose_port(core, cause).await?;
         let mut export = Export::begin(core, port, ExportContent::All, options)?;
         let mut files = Vec::new();
         for &kind in kinds {
@@ -354,6 +343,22 @@ impl RedisFiles {
         let installed = self.run(install).await;
         self.state.lock().may_have_only_copy |= role == Role::OnlyCopy;
         Ok(installed?)
+    }
+
+    /// The port whose keys an export covers. An automatic one follows the last command, also after a restart.
+    async fn choose_port(&self, core: &ServerContext, cause: Cause) -> Result<Origin, FileError> {
+        // The cluster port of a standalone node has none of the keys that the files stand for.
+        let map = core.shared.cluster_map.newest();
+        if map.is_none_or(|it| it.settings.any_key_database_0 != Sharding::Sharded) {
+            return Ok(Origin::AnyKey);
+        }
+        let has_all_keys = match cause {
+            _ if role(core) == Role::OnlyCopy => true,
+            Cause::Command(port) => port != Origin::Cluster,
+            Cause::Snapshot => self.run(RedisFolder::has_all_keys).await?,
+        };
+        self.run(move |it| it.set_has_all_keys(has_all_keys)).await?;
+        Ok(if has_all_keys { Origin::AnyKey } else { Origin::Cluster })
     }
 
     /// Runs blocking work on another thread.
