@@ -411,7 +411,7 @@ impl Node {
                 );
             }
             if !remaining.is_empty() {
-                warn!(remaining, "left with replicas for which no other node has room");
+                warn!(remaining, "left with replicas that no other node could take");
             } else if reduced.is_empty() {
                 info!("left; everything was handed over");
             }

@@ -492,8 +492,8 @@ pub(super) fn check_settings(core: &ControlContext, map: &ClusterMap) -> Result<
     if settings.value_bytes_max as usize > config.value_bytes_max.max(config.joined_value_bytes_max)
     {
         return Err(StartError::Refused(format!(
-            "the cluster allows values of {} bytes, more than this node accepts from its peers: \
-             start it with --max-value {0}. If the other nodes have --standalone or a redis.conf, use that instead",
+            "the cluster allows values of {} bytes, more than this node accepts from its peers. \
+             If the other nodes have --standalone or a redis.conf, give it the same. Otherwise start it with --max-value {0}",
             settings.value_bytes_max
         )));
     }
