@@ -202,6 +202,9 @@ impl Writer<'_> {
         tokio::join!(biased; self.append_entries(), self.write_snapshots());
         let durability = &self.group.durability;
         self.flush(Duration::ZERO, Instant::now()).await;
+        if !durability.is_discarded() {
+            self.forget_deleted_file().await;
+        }
         if !durability.is_discarded()
             && self.has_changes()
             && let Err(error) = self.write_final_snapshot().await
