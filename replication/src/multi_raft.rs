@@ -247,6 +247,9 @@ impl MultiRaft {
 
     /// Stops all replicas, and completes their files.
     pub async fn close_all(&self) {
+        if let Some(folder) = self.0.folder.get().filter(|_| !self.0.closed.is_cancelled()) {
+            folder.notice_deleted().await;
+        }
         self.0.closed.cancel();
         let replicas: Vec<_> = self.0.replicas.read().keys().copied().collect();
         for replica in replicas {

@@ -457,6 +457,15 @@ impl Folder {
         space
     }
 
+    /// Notices the files that were deleted since [`Self::maintain`], so that their replicas write new ones when they close.
+    pub(crate) async fn notice_deleted(self: &Arc<Self>) {
+        tokio::select! {
+            biased;
+            () = self.wait_until_stalled() => {}
+            _recorded = self.change(Self::find_deleted) => {}
+        }
+    }
+
     /// Writes to a deleted file succeed, so only this check shows their loss.
     fn find_deleted(&self) -> Result<(), FileError> {
         let (files, has_map) = {

@@ -264,10 +264,14 @@ fn a_damaged_file_of_a_single_node_is_used_only_with_consent_and_then_kept() {
 fn files_that_are_deleted_under_a_running_node_are_written_again() {
     let mut stored = Stored::new(1, "always");
     stored.open(0, 0).run("SET key value");
-    files(&stored.folder(0)).into_iter().for_each(|file| drop(fs::remove_file(file)));
-    stored.wait_for_log(0, "deleted while this node runs");
-    stored.cluster.stop(0);
-    stored.cluster.start(0);
-    stored.cluster.wait_ready();
-    assert_eq!(stored.open(0, 0).run("GET key"), Value::bulk("value"));
+    for is_noticed in [true, false] {
+        files(&stored.folder(0)).into_iter().for_each(|file| drop(fs::remove_file(file)));
+        if is_noticed {
+            stored.wait_for_log(0, "deleted while this node runs");
+        }
+        stored.cluster.stop(0);
+        stored.cluster.start(0);
+        stored.cluster.wait_ready();
+        assert_eq!(stored.open(0, 0).run("GET key"), Value::bulk("value"));
+    }
 }

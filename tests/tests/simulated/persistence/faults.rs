@@ -267,6 +267,17 @@ fn files_that_are_deleted_under_a_running_node_are_written_again() {
 }
 
 #[test]
+fn files_that_are_deleted_just_before_a_stop_are_written_again() {
+    for mode in [Always, Snapshot] {
+        let mut it = Scenario::new(1, mode);
+        it.damage(1, "", DAMAGES[2]);
+        it.end(&[1], Stop);
+        it.start(&[1]);
+        it.verify();
+    }
+}
+
+#[test]
 fn the_other_copies_replace_the_damaged_files_of_one_node() {
     let mut it = Scenario::new(3, Always);
     for (node, damage) in ALL.into_iter().zip(DAMAGES) {
