@@ -243,6 +243,8 @@ tests:
       - {series: 'hoard_disk_sync_duration_seconds_bucket{job="hoard", instance="b", le="0.25"}', values: '0+30x20'}
       - {series: 'hoard_disk_sync_duration_seconds_bucket{job="hoard", instance="b", le="1"}', values: '0+60x20'}
       - {series: 'hoard_disk_sync_duration_seconds_bucket{job="hoard", instance="b", le="+Inf"}', values: '0+60x20'}
+      - {series: 'hoard_dump_failed{job="hoard", instance="a"}', values: '1 0x19'}
+      - {series: 'hoard_dump_failed{job="hoard", instance="b"}', values: '1x20'}
       - {series: 'hoard_errors_total{job="hoard", instance="c", error="MISCONF"}', values: '0+9x20'}
     promql_expr_test:
       - expr: sum by (alertname, instance) (ALERTS{alertstate="firing"})
@@ -254,6 +256,7 @@ tests:
           - {labels: '{alertname="HoardDiskSlow", instance="b"}', value: 1}
           - {labels: '{alertname="HoardDiskBehind", instance="b"}', value: 1}
           - {labels: '{alertname="HoardDiskErrors", instance="b"}', value: 1}
+          - {labels: '{alertname="HoardDumpFailed", instance="b"}', value: 1}
           - {labels: '{alertname="HoardFilesDamaged", instance="b"}', value: 1}
 
   # A backup is due at second 60. That of `busy` starts again whenever one has ended. `foreign` is no cluster.

@@ -229,6 +229,7 @@ impl Node {
                 started: Instant::now(),
                 started_at: wall.now(),
                 storage: open_storage(disk, (node, &config), (&groups, &maps)).await?,
+                dump_failure: None.into(),
                 tls,
                 users,
                 config,

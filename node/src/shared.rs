@@ -11,6 +11,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use scatterhoard_cluster::{Network, Peers, Tasks};
 use scatterhoard_replication::{ClusterMapWatch, Standstills};
 use scatterhoard_ring::{Build, ClusterVersion, Database, Endpoints, Feature, NodeId};
@@ -26,6 +27,7 @@ use crate::rng::Rng;
 use crate::runtime_config::log_level::LogLevel;
 use crate::stats::Stats;
 use crate::storage::Storage;
+use crate::storage::redis_folder::DumpFailure;
 use crate::tls::Tls;
 use crate::users::{Denied, Users};
 
@@ -58,6 +60,7 @@ pub(crate) struct Shared {
     pub(crate) log_level: LogLevel,
     /// Set if this node has a data folder.
     pub(crate) storage: Option<Storage>,
+    pub(crate) dump_failure: Mutex<Option<DumpFailure>>,
     pub(crate) tls: Tls,
     pub(crate) users: Users,
     pub(crate) stats: Arc<Stats>,

@@ -210,6 +210,7 @@ fn facts(
         has_only_clock: crate::control::clock_step::has_only_clock(&core.control),
         missing_bytes: memory_missing(core),
         less_compressing: names(&|member| limiting.contains(&member.node)),
+        dump_failure: core.shared.dump_failure.lock().clone().map(|it| it.reason),
         protected_percent: (100 * core.partitions.memory.protected_bytes())
             .checked_div(core.shared.settings.maxmemory())
             .unwrap_or(0),

@@ -61,6 +61,8 @@ pub(super) struct Facts {
     pub(super) is_persistent: bool,
     /// The data folders whose state is known.
     pub(super) folders: Vec<DataFolder>,
+    /// Reason why this node's last save has not written the files of Redis.
+    pub(super) dump_failure: Option<String>,
     /// All other reasons why the cluster is not ready.
     pub(super) not_ready: Vec<String>,
 }
@@ -100,6 +102,13 @@ impl Facts {
         }
         if let Some((text, command)) = self.incomplete_cluster() {
             let command = command.map(str::to_owned);
+            return Summary { level: Level::Warning, text, command };
+        }
+        if let Some(reason) = &self.dump_failure {
+            let text = format!(
+                "All requests are served, but this node's last save has not written the files of Redis: {reason}."
+            );
+            let command = Some("redis-cli -p PORT save".to_owned());
             return Summary { level: Level::Warning, text, command };
         }
         let members = match self.members_count {

@@ -44,6 +44,14 @@ pub(crate) enum FileKind {
     Log,
 }
 
+/// The last export has failed. The next automatic one tries again.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct DumpFailure {
+    pub(crate) kinds: Vec<FileKind>,
+    /// Names no key.
+    pub(crate) reason: String,
+}
+
 /// Files that belong together, relative to `dir`. Without the first one, no server reads the others.
 type Group = Vec<PathBuf>;
 

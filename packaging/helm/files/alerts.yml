@@ -164,6 +164,16 @@ groups:
           description: >-
             The node retries with new files. For the file and the cause, run: hoard status --http {{ $labels.instance }}
 
+      - alert: HoardDumpFailed
+        expr: hoard_dump_failed == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot write the files of Redis'
+          description: >-
+            Backup jobs find an old dump, or none. INFO persistence has the cause, in rdb_last_bgsave_error. Remove it,
+            and send SAVE.
+
       - alert: HoardFilesDamaged
         expr: max_over_time(hoard_disk_damaged_files[1h]) > 0
         labels: {severity: warning}

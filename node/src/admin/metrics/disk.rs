@@ -53,6 +53,11 @@ pub(super) fn write(page: &mut MetricsPage, core: &AdminContext) {
         disk.snapshots_count,
     );
     page.counter("hoard_disk_errors_total", "Failed operations on files.", disk.errors_count);
+    page.gauge(
+        "hoard_dump_failed",
+        "1 if the last save has not written the dump or the append-only files of a redis.conf.",
+        u8::from(core.shared.dump_failure.lock().is_some()),
+    );
     space(page, disk);
     syncs(page, disk);
 }

@@ -4,7 +4,7 @@ use std::fs;
 
 use scatterhoard_tests::process::differential::RedisServer;
 use scatterhoard_tests::process::resp::{Connection, Value};
-use scatterhoard_tests::process::wait_until;
+use scatterhoard_tests::process::{http_get, wait_until};
 
 use super::{AOF, Site, TIMEOUT, UP, commands, dump};
 use crate::import::contents::{Server, text};
@@ -60,6 +60,14 @@ impl Site {
         });
     }
 
+    #[track_caller]
+    fn assert_reports_failed_dump(&self, has_failed: bool) {
+        let summary = self.cluster.status(0)["summary"].to_string();
+        assert_eq!(summary.contains("files of Redis"), has_failed, "{summary}");
+        let metrics = http_get(self.cluster.ports(0).http(), "/metrics").expect("it answers").body;
+        assert!(metrics.contains(&format!("\nhoard_dump_failed {}\n", u8::from(has_failed))));
+    }
+
     fn error_of(&self, line: &str) -> String {
         let mut client = Connection::open(self.addr(), TIMEOUT).expect("the node listens");
         client.send_raw(&commands(line)).expect("the node reads");
@@ -113,6 +121,7 @@ fn a_key_that_rdb_cannot_hold_leaves_no_dump_and_is_saved_in_the_data_files() {
     let info = site.wait_for_saves();
     assert!(info.contains("rdb_last_bgsave_status:err") && info.contains("Bloom filter"), "{info}");
     site.wait_for_log("is a Bloom filter");
+    site.assert_reports_failed_dump(true);
     assert!(!info.contains("secret") && !site.cluster.log(0).contains("\"secret"));
     assert_eq!(site.server().number("LASTSAVE"), last);
     assert!(!site.has("dump.rdb") && site.read("redis-originals/dump.rdb") == original);
@@ -143,6 +152,12 @@ fn without_persistence_a_node_loads_its_last_dump_until_it_has_another_member() 
     assert_ne!(site.server().number("LASTSAVE"), last);
     assert_eq!(site.saved_value(&[]), "saved");
     assert!(site.read("redis-originals/dump.rdb") == original);
+    site.server().run("BF.ADD filter a");
+    assert!(site.error_of("SAVE").contains("Bloom filter"));
+    site.assert_reports_failed_dump(true);
+    site.server().run("DEL filter");
+    site.server().run("SAVE");
+    site.assert_reports_failed_dump(false);
     site.server().run("BF.ADD filter a");
     assert!(site.error_of("SAVE").contains("Bloom filter"));
     for _ in 0..2 {

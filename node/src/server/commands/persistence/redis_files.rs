@@ -31,7 +31,7 @@ use crate::partition::persistence;
 use crate::server::commands::export::{Export, ExportError};
 use crate::server::context::ServerContext;
 use crate::shared::Shared;
-use crate::storage::redis_folder::{FileKind, NewFile, RedisFolder, Role};
+use crate::storage::redis_folder::{DumpFailure, FileKind, NewFile, RedisFolder, Role};
 use crate::storage::{FileError, FoundFiles};
 
 /// Pause after the record could not be written.
@@ -74,15 +74,6 @@ struct State {
     has_written: bool,
     /// False if the record has no file that a start would load.
     may_have_only_copy: bool,
-    failure: Option<Failure>,
-}
-
-/// The last export has failed. The next automatic one tries again.
-#[derive(Clone, PartialEq, Eq)]
-pub(super) struct Failure {
-    pub(super) kinds: Vec<FileKind>,
-    /// Names no key.
-    pub(super) reason: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -135,7 +126,6 @@ impl RedisFiles {
             paused_until: shared.started,
             has_written: false,
             may_have_only_copy: true,
-            failure: None,
         };
         let folder = RedisFolder::of(&shared.config).filter(|it| it.record_path().is_some())?;
         let folder = Arc::new(Mutex::new(folder));
@@ -144,10 +134,6 @@ impl RedisFiles {
 
     pub(super) fn saved_ms(&self) -> u64 {
         self.state.lock().saved_ms
-    }
-
-    pub(super) fn failure(&self) -> Option<Failure> {
-        self.state.lock().failure.clone()
     }
 
     /// Returns true if an export runs, or is about to follow a snapshot.
@@ -214,7 +200,7 @@ impl RedisFiles {
             if Instant::now() < state.paused_until {
                 return;
             }
-            state.failure.as_ref().map(|it| it.kinds.clone()).unwrap_or_default()
+            core.shared.dump_failure.lock().as_ref().map(|it| it.kinds.clone()).unwrap_or_default()
         };
         // A requested save ends with its own export.
         if core.saves.is_requested() || persistence::status(&core.partitions).is_saving {
@@ -255,20 +241,18 @@ impl RedisFiles {
         }
         let result = self.replace(core, &kinds, cause).await;
         let mut state = self.state.lock();
-        let failure = result.as_ref().err().map(|it| Failure { kinds, reason: it.to_string() });
+        let failure = result.as_ref().err().map(|it| DumpFailure { kinds, reason: it.to_string() });
+        let previous = std::mem::replace(&mut *core.shared.dump_failure.lock(), failure.clone());
         match &failure {
             None => {
                 (state.saved_ms, state.has_written) = (core.shared.wall.now().millis(), true);
                 info!("the files of Redis are written");
             }
-            Some(failure)
-                if cause == Cause::Snapshot && state.failure.as_ref() != Some(failure) =>
-            {
+            Some(failure) if cause == Cause::Snapshot && previous.as_ref() != Some(failure) => {
                 warn!(reason = failure.reason, "cannot replace the files of Redis")
             }
             Some(_) => {}
         }
-        state.failure = failure;
         result
     }
 

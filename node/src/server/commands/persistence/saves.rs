@@ -157,7 +157,7 @@ pub(crate) fn amend_info(core: &ServerContext, mut text: String) -> String {
     if files.is_in_progress(core) {
         set("rdb_bgsave_in_progress", "1");
     }
-    if let Some(failure) = files.failure() {
+    if let Some(failure) = &*core.shared.dump_failure.lock() {
         let reason = failure.reason.replace(['\r', '\n'], " ");
         set("rdb_last_bgsave_status", &format!("err\r\nrdb_last_bgsave_error:{reason}"));
         if failure.kinds.contains(&FileKind::Log) {
