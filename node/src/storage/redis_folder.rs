@@ -33,7 +33,7 @@ const RECORD_NAME: &str = "redis-files-written";
 /// In `dir`, with the same layout. Further ones have a number.
 const ORIGINALS_NAME: &str = "redis-originals";
 
-/// Added to the names of the last files of this node if it cannot replace them.
+/// Added to the names of the last good files if this node cannot replace them.
 const OUTDATED_EXTENSION: &str = "outdated";
 
 /// The two forms in which Redis saves its keys.
@@ -89,8 +89,14 @@ impl RedisFolder {
         Some(self.state_dir.as_ref()?.join(format!("{name}-{owner:016x}")))
     }
 
+    /// Outdated files count, so that the next good save brings their kind back.
     pub(crate) fn exists(&self, kind: FileKind) -> Result<bool, FileError> {
-        Ok(!self.groups(&self.paths.dir, kind)?.is_empty())
+        let first_names = match kind {
+            FileKind::Dump => vec![PathBuf::from(&self.paths.dump_name)],
+            FileKind::Log => vec![PathBuf::from(&self.paths.log_name), self.log_file(".manifest")],
+        };
+        Ok(first_names.iter().any(|it| self.outdated(it).exists())
+            || !self.groups(&self.paths.dir, kind)?.is_empty())
     }
 
     /// A file of this kind that this node has not written.
@@ -154,10 +160,17 @@ impl RedisFolder {
 
     /// Renames the files of this kind, so that no job takes them for current ones.
     pub(crate) fn mark_outdated(&self, kind: FileKind) -> Result<(), FileError> {
+        for group in self.groups(&self.paths.dir, kind)? {
+            if !self.is_own(&group)? {
+                // The name may be taken, or the file system may have no links.
+                group
+                    .iter()
+                    .for_each(|it| drop(fs::hard_link(self.paths.dir.join(it), self.outdated(it))));
+            }
+        }
         self.set_aside_foreign(kind)?;
         for name in self.groups(&self.paths.dir, kind)?.concat() {
-            let path = self.paths.dir.join(name);
-            let outdated = path.with_added_extension(OUTDATED_EXTENSION);
+            let (path, outdated) = (self.paths.dir.join(&name), self.outdated(&name));
             fs::rename(&path, &outdated).map_err(at(&path))?;
             sync_parent(&path)?;
             info!(path = %outdated.display(), "the last good file is renamed");
@@ -189,6 +202,10 @@ impl RedisFolder {
         let node = self.data_dir.clone().or_else(|| self.record_path()).unwrap_or_default();
         let owner = xxh3_64(node.join(name).as_os_str().as_encoded_bytes());
         NewFile::create(self.paths.dir.join(name), &format!("temp-hoard-{owner:016x}"))
+    }
+
+    fn outdated(&self, name: &Path) -> PathBuf {
+        self.paths.dir.join(name).with_added_extension(OUTDATED_EXTENSION)
     }
 
     fn log_file(&self, suffix: &str) -> PathBuf {

@@ -142,6 +142,37 @@ fn a_key_that_rdb_cannot_hold_leaves_no_dump_and_is_saved_in_the_data_files() {
 }
 
 #[test]
+fn the_dump_returns_after_a_failed_first_save_and_a_restart() {
+    let mut site = Site::new("save 3600 1");
+    let original = site.take_over("dump.rdb");
+    site.server().run("BF.ADD filter a");
+    assert!(site.error_of("SAVE").contains("Bloom filter"));
+    site.server().run("DEL filter");
+    site.stop();
+    site.configure("save 1 1");
+    site.start();
+    wait_until("a new dump", TIMEOUT, || site.has("dump.rdb"));
+    assert!(
+        site.read("dump.rdb.outdated") == original
+            && site.read("redis-originals/dump.rdb") == original
+    );
+}
+
+#[test]
+fn a_good_save_brings_back_the_append_only_files() {
+    let mut site = Site::new("appendonly yes\nsave \"\"");
+    site.start();
+    site.server().run("BGREWRITEAOF");
+    site.wait_for_saves();
+    site.server().run("BF.ADD filter a");
+    assert!(site.error_of("SAVE").contains("Bloom filter"));
+    for line in ["DEL filter", "SET k saved", "SAVE"] {
+        site.server().run(line);
+    }
+    assert_eq!(site.saved_value(&["--appendonly", "yes"]), "saved");
+}
+
+#[test]
 fn without_persistence_a_node_loads_its_last_dump_until_it_has_another_member() {
     let mut site = Site::new("save \"\"");
     let original = site.take_over("dump.rdb");
