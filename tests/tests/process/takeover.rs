@@ -11,7 +11,7 @@ use std::time::Duration;
 use scatterhoard_tests::process::certificates::Authority;
 use scatterhoard_tests::process::differential::RedisServer;
 use scatterhoard_tests::process::resp::{Connection, Value, encode_command};
-use scatterhoard_tests::process::{Cluster, http_request, tool, wait_until};
+use scatterhoard_tests::process::{Cluster, hoard_path, http_request, tool, wait_until};
 
 use crate::import::contents::{STACK_DUMP, Server, assert_same, fill, text};
 
@@ -331,4 +331,40 @@ fn a_running_redis_a_join_list_and_an_earlier_start_each_prevent_the_import() {
     assert_eq!(site.server().number("DBSIZE"), 0);
     site.stop();
     assert!(!fs::exists(site.path("redis.pid")).unwrap());
+}
+
+#[test]
+fn persistence_stays_off_after_a_restart_if_the_file_asks_for_none() {
+    let mut site = Site::new("");
+    site.start();
+    site.configure("save \"\"");
+    site.server().run("SET a 1");
+    site.stop();
+    site.start();
+    let http = site.cluster.ports(0).http().to_string();
+    let output = tool::run(hoard_path(), ["persistence", "off", "--yes", "--http", &http]);
+    assert_eq!(site.cluster.status(0)["persistence"]["mode"], "off", "{output:?}");
+    site.server().run("SAVE");
+    for _ in 0..2 {
+        site.stop();
+        site.start();
+        assert_eq!(site.cluster.status(0)["persistence"]["mode"], "off");
+        assert_eq!(site.server().run("GET a"), Value::bulk("1"));
+    }
+}
+
+#[test]
+fn an_edit_of_dbfilename_names_the_folder_with_the_keys() {
+    let mut site = Site::new("");
+    site.start();
+    site.server().run("SET a 1");
+    site.stop();
+    site.configure("dbfilename b.rdb");
+    site.start();
+    site.wait_for_log("hoard-data are not loaded");
+    site.stop();
+    fs::remove_dir_all(site.path("hoard-data-b")).unwrap();
+    fs::rename(site.path("hoard-data"), site.path("hoard-data-b")).unwrap();
+    site.start();
+    assert_eq!(site.server().run("GET a"), Value::bulk("1"));
 }

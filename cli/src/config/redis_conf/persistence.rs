@@ -1,13 +1,16 @@
 //! Directives about files: they give the data folder, its mode, and the files of Redis to import and to write. Changes no file.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use scatterhoard_node::settings::RedisPaths;
+use scatterhoard_node::storage::{Inspection, SystemDisk};
 
 use super::directives::{At, Directives};
 use super::syntax::{self, Word};
 
 const DUMP_NAME: &str = "dump.rdb";
+const FOLDER_NAME: &str = "hoard-data";
 
 /// The rules of Redis for a file without `save`.
 const DEFAULT_SAVE_RULES: &str = "3600 1 300 100 60 10000";
@@ -28,8 +31,8 @@ pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
     let mode = mode(conf, (append_at, appends), &saves);
     // Servers that share a directory differ in this name. Their ports may change.
     let folder = conf.dir.join(match dump.as_str() {
-        DUMP_NAME => "hoard-data".to_owned(),
-        other => format!("hoard-data-{}", other.strip_suffix(".rdb").unwrap_or(other)),
+        DUMP_NAME => FOLDER_NAME.to_owned(),
+        other => format!("{FOLDER_NAME}-{}", other.strip_suffix(".rdb").unwrap_or(other)),
     });
     // Without an existing folder, the node would go back to the old dump.
     if mode.is_some() || folder.exists() || conf.flags.has("fsync") {
@@ -39,8 +42,24 @@ pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
     }
     if mode.is_none() && !conf.flags.has("data-dir") && !conf.flags.has("fsync") && folder.exists()
     {
-        let folder = folder.display();
-        let text = format!("{folder} exists, and is used until you run `hoard persistence off`");
+        if has_ended_persistence(&folder) {
+            conf.flag(append_at, "fsync", "off");
+        } else {
+            let folder = folder.display();
+            let text =
+                format!("{folder} exists, and is used until you run `hoard persistence off`");
+            conf.differs(dir_at, text);
+        }
+    }
+    if !conf.flags.has("data-dir")
+        && !folder.exists()
+        && let Some(other) = find_data_folder(&conf.dir)
+    {
+        let (other, folder) = (other.display(), folder.display());
+        let text = format!(
+            "the keys in {other} are not loaded: it belongs to another dbfilename. If you have edited that line, stop \
+             this node, and replace {folder} by that folder"
+        );
         conf.differs(dir_at, text);
     }
     if !conf.flags.has("data-dir") && !conf.dir.is_dir() {
@@ -51,6 +70,21 @@ pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
     let (_, allows_truncated_aof) = conf.last_or("aof-load-truncated", syntax::yes_no, true);
     let (takeover, paths) = takeover(conf, appends, (dump_at, &dump));
     Files { takeover, paths, allows_truncated_aof, save_rules: save_rules(&saves) }
+}
+
+/// Returns true after `hoard persistence off`. The folder remains, for its records.
+fn has_ended_persistence(folder: &Path) -> bool {
+    let found = Inspection::of_small_files(&SystemDisk::new(folder.to_owned()));
+    found.ok().and_then(|it| it.map).is_some_and(|map| !map.persistence.is_on())
+}
+
+/// The data folder of any `dbfilename`.
+fn find_data_folder(dir: &Path) -> Option<PathBuf> {
+    let entries = fs::read_dir(dir).ok()?.flatten();
+    let is_folder = |name: &str| {
+        name.strip_prefix(FOLDER_NAME).is_some_and(|it| it.is_empty() || it.starts_with('-'))
+    };
+    entries.filter(|it| it.file_name().to_str().is_some_and(is_folder)).map(|it| it.path()).min()
 }
 
 /// Each line adds its rules, and an empty one removes all earlier ones.
