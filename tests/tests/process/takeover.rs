@@ -82,6 +82,12 @@ impl Site {
         assert!(self.cluster.stop(0).success());
     }
 
+    fn end_persistence(&self) {
+        let http = self.cluster.ports(0).http().to_string();
+        let output = tool::run(hoard_path(), ["persistence", "off", "--yes", "--http", &http]);
+        assert_eq!(self.cluster.status(0)["persistence"]["mode"], "off", "{output:?}");
+    }
+
     fn wait_for_log(&mut self, text: &str) {
         wait_until(text, TIMEOUT, || {
             self.cluster.assert_alive();
@@ -341,9 +347,7 @@ fn persistence_stays_off_after_a_restart_if_the_file_asks_for_none() {
     site.server().run("SET a 1");
     site.stop();
     site.start();
-    let http = site.cluster.ports(0).http().to_string();
-    let output = tool::run(hoard_path(), ["persistence", "off", "--yes", "--http", &http]);
-    assert_eq!(site.cluster.status(0)["persistence"]["mode"], "off", "{output:?}");
+    site.end_persistence();
     site.server().run("SAVE");
     for _ in 0..2 {
         site.stop();
@@ -351,6 +355,15 @@ fn persistence_stays_off_after_a_restart_if_the_file_asks_for_none() {
         assert_eq!(site.cluster.status(0)["persistence"]["mode"], "off");
         assert_eq!(site.server().run("GET a"), Value::bulk("1"));
     }
+
+    // Beside another member, a stop is a leave.
+    let seed = site.cluster.ports(0).peer().to_string();
+    site.cluster.add_node(&["--join", &seed, "--max-value", "512mb"]);
+    site.cluster.wait_ready();
+    site.stop();
+    site.cluster.stop(1);
+    site.start();
+    assert_eq!(site.cluster.status(0)["persistence"]["mode"], "off");
 }
 
 #[test]

@@ -51,14 +51,12 @@ pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
             conf.differs(dir_at, text);
         }
     }
-    if !conf.flags.has("data-dir")
-        && !folder.exists()
-        && let Some(other) = find_data_folder(&conf.dir)
-    {
-        let (other, folder) = (other.display(), folder.display());
+    let others = data_folder_names(&conf.dir).join(" and ");
+    if !conf.flags.has("data-dir") && !folder.exists() && !others.is_empty() {
         let text = format!(
-            "the keys in {other} are not loaded: it belongs to another dbfilename. If you have edited that line, stop \
-             this node, and replace {folder} by that folder"
+            "the keys in {others} are not loaded: with this dbfilename, the data folder is {}. If you have edited that \
+             line, stop this node, and undo the edit",
+            folder.display()
         );
         conf.differs(dir_at, text);
     }
@@ -72,19 +70,22 @@ pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
     Files { takeover, paths, allows_truncated_aof, save_rules: save_rules(&saves) }
 }
 
-/// Returns true after `hoard persistence off`. The folder remains, for its records.
+/// Returns true if a node has used the folder, and has turned persistence off or left its cluster. Only records remain.
 fn has_ended_persistence(folder: &Path) -> bool {
-    let found = Inspection::of_small_files(&SystemDisk::new(folder.to_owned()));
-    found.ok().and_then(|it| it.map).is_some_and(|map| !map.persistence.is_on())
+    Inspection::of_small_files(&SystemDisk::new(folder.to_owned())).is_ok_and(|it| {
+        folder.join("node").exists() && it.map.is_none_or(|map| !map.persistence.is_on())
+    })
 }
 
-/// The data folder of any `dbfilename`.
-fn find_data_folder(dir: &Path) -> Option<PathBuf> {
-    let entries = fs::read_dir(dir).ok()?.flatten();
-    let is_folder = |name: &str| {
+/// The data folders of all values of `dbfilename`.
+fn data_folder_names(dir: &Path) -> Vec<String> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut names = Vec::from_iter(entries.filter_map(|it| it.file_name().into_string().ok()));
+    names.retain(|name| {
         name.strip_prefix(FOLDER_NAME).is_some_and(|it| it.is_empty() || it.starts_with('-'))
-    };
-    entries.filter(|it| it.file_name().to_str().is_some_and(is_folder)).map(|it| it.path()).min()
+    });
+    names.sort_unstable();
+    names
 }
 
 /// Each line adds its rules, and an empty one removes all earlier ones.
