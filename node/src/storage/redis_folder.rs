@@ -161,11 +161,12 @@ impl RedisFolder {
     /// Renames the files of this kind, so that no job takes them for current ones.
     pub(crate) fn mark_outdated(&self, kind: FileKind) -> Result<(), FileError> {
         for group in self.groups(&self.paths.dir, kind)? {
-            if !self.is_own(&group)? {
-                // The name may be taken, or the file system may have no links.
-                group
-                    .iter()
-                    .for_each(|it| drop(fs::hard_link(self.paths.dir.join(it), self.outdated(it))));
+            let outdated = self.outdated(&group[0]);
+            // A copy could fill the disk, and a link would let writes reach the original.
+            if !self.is_own(&group)? && !outdated.exists() {
+                let originals = self.originals_with_room(&group);
+                let note = format!("The last good files are in {}.\n", originals.display());
+                fs::write(&outdated, note).map_err(at(&outdated))?;
             }
         }
         self.set_aside_foreign(kind)?;

@@ -22,6 +22,8 @@ pub struct FoundFiles {
     others: Vec<Fingerprint>,
     /// Files with keys that exist nowhere else. Unless they are imported, the next save sets them aside.
     only_copies: Vec<Fingerprint>,
+    /// The files of a node without keys. They are only copies, too, unless it finds a cluster.
+    last_exports: Vec<Fingerprint>,
 }
 
 impl FoundFiles {
@@ -40,8 +42,14 @@ impl FoundFiles {
         let others = unrecorded.filter_map(|it| folder.fingerprints(&it).ok()).flatten().collect();
         let only_copies = record.roles.iter().filter(|(_, role)| **role == Role::OnlyCopy);
         let only_copies = only_copies.map(|(&fingerprint, _)| fingerprint).collect();
+        let own_keys = folder.own_keys();
+        let last_exports = match own_keys {
+            OwnKeys::Absent => record.roles.keys().copied().collect(),
+            OwnKeys::UnfinishedImport | OwnKeys::Saved => Vec::new(),
+        };
         let Some(path) = config.takeover.take() else {
-            let found = Self { folder, path: None, loaded: Vec::new(), others, only_copies };
+            let found =
+                Self { folder, path: None, loaded: Vec::new(), others, only_copies, last_exports };
             return Ok(config.data_dir.is_some().then_some(found));
         };
         let read = folder.read_group(&path);
@@ -49,7 +57,6 @@ impl FoundFiles {
             Ok((group, fingerprints)) => folder.compare(group, fingerprints, &record),
             Err(_) => Files::Unreadable,
         };
-        let own_keys = folder.own_keys();
         let decision = decide(Facts { files, own_keys, has_complete_record: record.is_complete });
         let loaded = match read {
             Ok((_, fingerprints)) => fingerprints,
@@ -70,13 +77,13 @@ impl FoundFiles {
             warn!("this node starts without keys, unless other nodes of its cluster still run");
         }
         config.takeover = (decision == Decision::Import).then(|| path.clone());
-        Ok(Some(Self { folder, path: Some(path), loaded, others, only_copies }))
+        Ok(Some(Self { folder, path: Some(path), loaded, others, only_copies, last_exports }))
     }
 
     /// Notes that the node has loaded the files, so that its saves may replace those that it has written.
     #[must_use]
     pub fn imported(self) -> Self {
-        Self { only_copies: Vec::new(), ..self }
+        Self { only_copies: Vec::new(), last_exports: Vec::new(), ..self }
     }
 
     /// Returns true if a program, such as a Redis that still runs, has changed the files since they were found.
@@ -91,10 +98,13 @@ impl FoundFiles {
 
 impl RedisFolder {
     /// Records that the cluster continues from these files, or without them.
-    pub(crate) fn record_found(&self, found: &FoundFiles) -> Result<(), FileError> {
+    pub(crate) fn record_found(&self, found: &FoundFiles, is_alone: bool) -> Result<(), FileError> {
         self.update_record(|record| {
             record.is_complete = true;
-            record.roles.extend(found.only_copies.iter().map(|&it| (it, Role::Seen)));
+            let last_exports = found.last_exports.iter().filter(|_| is_alone);
+            record
+                .roles
+                .extend(found.only_copies.iter().chain(last_exports).map(|&it| (it, Role::Seen)));
             for &fingerprint in found.loaded.iter().chain(&found.others) {
                 record.roles.entry(fingerprint).or_insert(Role::Seen);
             }

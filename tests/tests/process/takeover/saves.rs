@@ -153,7 +153,7 @@ fn the_dump_returns_after_a_failed_first_save_and_a_restart() {
     site.start();
     wait_until("a new dump", TIMEOUT, || site.has("dump.rdb"));
     assert!(
-        site.read("dump.rdb.outdated") == original
+        site.read("dump.rdb.outdated").ends_with(b"redis-originals.\n")
             && site.read("redis-originals/dump.rdb") == original
     );
 }
@@ -233,6 +233,21 @@ fn an_only_copy_that_a_start_has_not_loaded_is_set_aside() {
     site.wait_for_log(UP);
     site.server().run("SAVE");
     assert!(site.read("redis-originals/dump.rdb") == saved);
+}
+
+#[test]
+fn a_node_that_starts_empty_and_alone_sets_its_last_dump_aside() {
+    let mut site = Site::new("save 3600 1");
+    site.start();
+    site.server().run("SET k saved");
+    site.server().run("SAVE");
+    site.end_persistence();
+    site.stop();
+    let last = site.read("dump.rdb");
+    site.start();
+    assert_eq!(site.server().number("DBSIZE"), 0);
+    site.server().run("SAVE");
+    assert!(site.read("redis-originals/dump.rdb") == last);
 }
 
 #[test]

@@ -358,7 +358,8 @@ impl RedisFiles {
 /// Records the files that the start has found.
 pub(crate) async fn record_start(core: &ServerContext, found: FoundFiles) {
     let Some(files) = &core.redis_files else { return };
-    if let Err(error) = files.run(move |it| it.record_found(&found)).await {
+    let is_alone = core.shared.cluster_map.newest().is_some_and(|it| it.members.len() == 1);
+    if let Err(error) = files.run(move |it| it.record_found(&found, is_alone)).await {
         warn!(%error, "cannot record the files of Redis; without persistence, a restart imports them again");
     }
 }
