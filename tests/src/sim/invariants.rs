@@ -93,7 +93,7 @@ fn invariants() -> Vec<Box<dyn Invariant>> {
         Box::new(replica_ids::ReplicaIds::default()),
         Box::new(no_premature_drop::PrematureDrops::default()),
         Box::new(reshapes::Reshapes::default()),
-        Box::new(slices::Slices::default()),
+        Box::new(slices::Slices),
     ]
 }
 

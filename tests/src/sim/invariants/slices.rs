@@ -3,9 +3,7 @@
 //! Replicas share their thread with heartbeats. An entry that takes longer than an election timeout blocks a
 //! partition permanently: each new leader applies it again.
 
-use std::collections::BTreeMap;
-
-use scatterhoard_replication::failpoints::{GroupIncarnation, Payload, TraceEvent};
+use scatterhoard_replication::failpoints::{Payload, TraceEvent};
 use scatterhoard_store::{LogEntry, LoggedStep, Step, Write};
 
 use super::{Invariant, ProcessId, group_name};
@@ -18,15 +16,10 @@ const EVICTED_COUNT_MAX: usize = 1000;
 const WRITTEN_BYTES_FOR_KEY: usize = 32;
 
 /// Checks applied entries.
-#[derive(Default)]
-pub(super) struct Slices {
-    /// The index of a replica's last entry, and the evictions that its own writes do not explain. If a job has closed
-    /// that entry, the writes for which it has evicted are in the next one.
-    last_excess: BTreeMap<(ProcessId, GroupIncarnation), (u64, usize)>,
-}
+pub(super) struct Slices;
 
 impl Invariant for Slices {
-    fn on_event(&mut self, process: ProcessId, event: &TraceEvent<'_>) -> Result<(), String> {
+    fn on_event(&mut self, _: ProcessId, event: &TraceEvent<'_>) -> Result<(), String> {
         let TraceEvent::Applied { group: of, entry, payload: Payload::Normal(bytes), .. } = event
         else {
             return Ok(());
@@ -40,14 +33,13 @@ impl Invariant for Slices {
                 written_bytes -= keys.iter().map(|key| key.len()).sum::<usize>();
             }
         }
-        let allowed_count = written_bytes / WRITTEN_BYTES_FOR_KEY;
-        let excess_count = evicted_count.saturating_sub(EVICTED_COUNT_MAX + allowed_count);
-        match self.last_excess.insert((process, *of), (entry.index, excess_count)) {
-            Some((index, count)) if count > allowed_count => Err(format!(
-                "{}: the entry at index {index} evicts {count} keys too many at once",
-                group_name(*of)
-            )),
-            Some(_) | None => Ok(()),
+        if evicted_count > EVICTED_COUNT_MAX + written_bytes / WRITTEN_BYTES_FOR_KEY {
+            return Err(format!(
+                "{}: the entry at index {} evicts {evicted_count} keys at once",
+                group_name(*of),
+                entry.index
+            ));
         }
+        Ok(())
     }
 }
