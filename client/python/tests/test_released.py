@@ -1,40 +1,94 @@
-"""The keys, the values and the interface of release 0.1.2."""
+"""The keys, the values and the interfaces of earlier releases."""
 
+import importlib
 import json
 import os
+import pickle
+import re
 import subprocess
 import sys
 
-import entries
+import pytest
 from loads import never
 from servers import PORT, ROOT
 
-from scatterhoard._codec import Codec
+from scatterhoard._format import zstd
 
-FOLDER = ROOT / "tests/recorded/0.1.2/python"
-RECORDED = json.loads((FOLDER / "entries.json").read_text())
-
-
-def test_the_entries_of_the_release_are_found_and_read(node):
-    with node.client(3) as client:
-        for label, value, get_or_load in entries.entries(node.url(3)):
-            for key, stored in RECORDED[label].items():
-                client.set(key.encode("latin-1"), bytes.fromhex(stored))
-                assert repr(get_or_load(never)) == repr(value), label
+# The suffixes of their modules, whose names are part of keys and values, and must differ for mypy.
+RELEASES = {"0.1.2": "", "0.1.3": "_0_1_3"}
+DATABASE = 3
+# The start of its frame, random bytes, and the digest of the tags.
+STAMP = re.compile(rb"(\x51\x2a\x4d\x18\x18\0\0\0).{12}(.{12})\Z", re.DOTALL)
 
 
-def test_entries_are_written_as_the_release_wrote_them(node):
-    def content(stored):
-        """The bytes of pickle and zstd depend on their versions."""
-        codec = {"84": "pickle", "94": "pickle", "90": "msgpack", "91": "json"}.get(stored[:2])
-        return (stored[:2], Codec(codec).decode(bytes.fromhex(stored))) if codec else stored
+class Release:
+    def __init__(self, version, monkeypatch):
+        folder = ROOT / "tests/recorded" / version / "python"
+        monkeypatch.syspath_prepend(folder)
+        self.module = importlib.import_module(f"entries{RELEASES[version]}")
+        self.program = folder / f"program{RELEASES[version]}.py"
+        self.recorded = json.loads((folder / "entries.json").read_text())
 
+    def restore(self, label, client):
+        """Returns false for a missing value, which has no key."""
+        for key, stored in self.recorded[label].items():
+            client.set(key.encode("latin-1"), bytes.fromhex(stored))
+        return bool(self.recorded[label])
+
+
+@pytest.fixture(params=RELEASES)
+def release(request, monkeypatch):
+    return Release(request.param, monkeypatch)
+
+
+@pytest.fixture
+def client(node):
+    with node.client(DATABASE) as client:
+        yield client
+
+
+@pytest.fixture
+def url(node, client):
+    client.flushdb()
+    return node.url(DATABASE)
+
+
+def content(stored):
+    """Returns the header, the body, and the frames after it. The bytes of pickle and zstd depend on their versions."""
+    stored = STAMP.sub(rb"\1\2", stored)
+    header, body, frames = stored[0], stored[1:], b""
+    if header & 0xF0 == 0x90:
+        length = int.from_bytes(stored[1:5], "little")
+        if length == 0:
+            return header, None, stored[5:]
+        decompressor = zstd.ZstdDecompressor()
+        body, frames = decompressor.decompress(stored[5:]), decompressor.unused_data
+        assert len(body) == length
+    return header, pickle.loads(body) if header in (0x84, 0x94) else body, frames
+
+
+def test_the_entries_of_the_release_are_found_and_read(release, url, client):
+    for label, value, get_or_load in release.module.entries(url):
+        if release.restore(label, client):
+            assert repr(get_or_load(never)) == repr(value), label
+
+
+@pytest.mark.parametrize("release", ["0.1.3"], indirect=True)
+def test_the_marker_of_a_slow_load_is_no_value(release, url, client):
+    cache = release.module.backend(url)
+    assert release.restore("marker", client)
+    assert cache.keys("*") == []
+    assert cache.add("slow", 1)
+    assert client.dbsize() == 1
+
+
+def test_entries_are_written_as_the_release_wrote_them(release, url):
     def contents(recorded):
-        return {(label, key): content(stored) for label, it in recorded.items() for key, stored in it.items()}
+        return {(label, key): content(bytes.fromhex(it[key])) for label, it in recorded.items() for key in it}
 
-    assert contents(entries.record(node.url(4))) == contents(RECORDED)
+    assert contents(release.module.record(url)) == contents(release.recorded)
 
 
-def test_a_program_for_the_release_runs(node):
-    command = [sys.executable, FOLDER / "program.py", node.url(5), f"redis://127.0.0.1:{PORT + 8}"]
+def test_a_program_for_the_release_runs(release, url):
+    command = [sys.executable, release.program, url, f"redis://127.0.0.1:{PORT + 8}"]
     subprocess.run(command, env=os.environ | {"PYTHONPATH": str(ROOT / "client/python/src")}, check=True)
