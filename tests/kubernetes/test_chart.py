@@ -22,8 +22,8 @@ EVERYTHING = ROOT / "tests/kubernetes/everything.yaml"
 BACKUPS = "--set=backup.enabled=true,backup.existingClaim=backups"
 CLIENT_CA = "--set=extraEnv[0].name=HOARD_TLS_CLIENT_CA,extraEnv[0].value=/etc/hoard-tls/ca.crt"
 RELEASED_VALUES = {
-    f"0.1.2 {name}": [f"--values={ROOT}/tests/recorded/0.1.2/chart/{name}.yaml"]
-    for name in ["generated-secrets", "existing-secrets"]
+    f"{file.parents[1].name} {file.stem}": [f"--values={file}"]
+    for file in sorted(ROOT.glob("tests/recorded/*/chart/*.yaml"))
 }
 # Fields that no value sets: versions, checksums, probes, scripts, alerts, the dashboard, and the random secret.
 UNPROMISED = re.compile(r"/chart$|/version$|checksum/|Probe\.|\.command\.2$|\.groups\.|\.json$|\.data\.peers$")
@@ -119,8 +119,8 @@ class ChartTest(unittest.TestCase):
         """Returns the variables of the first node. Their paths lead to its files in a temporary folder."""
         root = Path(tempfile.mkdtemp(dir=self.folder))
         data = {"old": "a" * 32, "new": "b" * 32, "users.acl": "user a on >b\n"} | container.certificate("node", root)
-        names = ["mine", *(it["spec"]["secretName"] for it in objects.values() if it["kind"] == "Certificate")]
-        secrets = {name: container.secret(name, data) for name in names}
+        names = [it["spec"]["secretName"] for it in objects.values() if it["kind"] == "Certificate"]
+        secrets = {name: container.secret(name, data) for name in ["mine", "client", *names]}
         secrets |= {it["metadata"]["name"]: it for it in objects.values() if it["kind"] == "Secret"}
         pod = stateful_set(objects)["spec"]["template"]
         pod["metadata"]["name"] = "cache-scatterhoard-0"
@@ -163,19 +163,29 @@ class ChartTest(unittest.TestCase):
                     self.assertIn(f"{titles.get(port, port)} 0.0.0.0:{number}", summary)
 
     def test_the_values_of_release_8e669a8_keep_their_effect(self) -> None:
-        archive = subprocess.check_output(["git", "archive", "8e669a8:packaging/helm"], cwd=ROOT)
+        self.compare_with_release("0.1.2", "8e669a8")
+
+    def test_the_values_of_release_b163d1a2_keep_their_effect(self) -> None:
+        self.compare_with_release("0.1.3", "b163d1a2")
+
+    def compare_with_release(self, version: str, commit: str) -> None:
+        archive = subprocess.check_output(["git", "archive", f"{commit}:packaging/helm"], cwd=ROOT)
         subprocess.run(["tar", "--extract"], input=archive, cwd=self.folder, check=True)
         # `helm upgrade --reuse-values` also keeps the defaults of the released chart.
         reused = shutil.copytree(CHART, Path(self.enterContext(tempfile.TemporaryDirectory())) / "chart")
         shutil.copy(self.folder / "values.yaml", reused)
-        defaults = {"default": ["--set=image.tag=0.1.2,auth.password=recorded"]}
-        defaults["global"] = [*defaults["default"], "--set=global.imageRegistry=mirror.test,global.storageClass=fast"]
-        for name, values in (RELEASED_VALUES | defaults).items():
+        cases = {name: values for name, values in RELEASED_VALUES.items() if name.startswith(f"{version} ")}
+        self.assertTrue(cases)
+        cases["default"] = [f"--set=image.tag={version},auth.password=recorded"]
+        cases["global"] = [*cases["default"], "--set=global.imageRegistry=mirror.test,global.storageClass=fast"]
+        rendered = {name: render(*values, chart=self.folder) for name, values in cases.items()}
+        # The fields of all cases, because the effect of a value such as `openShift` is to omit some.
+        promised = {path for it in rendered.values() for path in fields(it) if not UNPROMISED.search(path)}
+        for name, values in cases.items():
             with self.subTest(name):
-                released, current = render(*values, chart=self.folder), render(*values)
-                promised = {path: it for path, it in fields(released).items() if not UNPROMISED.search(path)}
-                found = fields(current)
-                changed = {path: (it, found.get(path)) for path, it in promised.items() if found.get(path) != it}
+                released, current = rendered[name], render(*values)
+                old, new = fields(released), fields(current)
+                changed = {path: (old.get(path), new.get(path)) for path in promised if old.get(path) != new.get(path)}
                 self.assertEqual(changed, {})
                 self.assertEqual(find_all(render(*values, chart=reused), "spec"), find_all(current, "spec"))
                 # Kubernetes also refuses additions to these fields.
