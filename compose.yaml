@@ -5,7 +5,7 @@
 #   redis-cli set greeting hello
 
 x-image: &image
-  image: hoard:0.1.3
+  image: hoard:0.1.4
   # It is built here. An image of this name in a registry is not ours.
   pull_policy: never
 

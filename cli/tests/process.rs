@@ -31,7 +31,7 @@ fn help_and_version_are_printed() {
     assert_eq!(code, Some(0));
     let details = version.strip_prefix(hoard(&["--version"], &[]).1.trim_end()).unwrap();
     assert!(details.starts_with(" (commit "), "{version}");
-    assert!(details.ends_with(", cluster versions 1 to 4)\n"), "{version}");
+    assert!(details.ends_with(", cluster versions 1 to 5)\n"), "{version}");
     let (code, _, err) = hoard(&[], &[]);
     assert_eq!(code, Some(2));
     assert!(err.contains("Usage: hoard <COMMAND>"), "{err}");
