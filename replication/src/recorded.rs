@@ -9,7 +9,6 @@ use crate::message_kind::RaftMessageKind;
 
 #[test]
 fn messages_are_those_of_0_1_1() {
-    let mut transcript = Transcript::open("0.1.1/disk-reports.txt");
     let reports = [0, 1, 2, 3, 4].map(|flag| DiskReport {
         synced: (flag == 0).then_some(LogPosition {
             term: 5,
@@ -22,13 +21,24 @@ fn messages_are_those_of_0_1_1() {
         defers_cross_slot_entries: flag == 4,
         ..DiskReport::default()
     });
+    check_reports("0.1.1/disk-reports.txt", &reports);
+}
+
+#[test]
+fn the_load_of_a_disk_is_reported_as_in_0_1_3() {
+    let congested = DiskReport { is_congested: true, ..DiskReport::default() };
+    let busy = DiskReport { is_busy: true, ..DiskReport::default() };
+    check_reports("0.1.3/disk-reports.txt", &[congested, busy]);
+}
+
+fn check_reports(recording: &str, reports: &[DiskReport]) {
     let encode = |report: &DiskReport| {
         let mut out = BytesMut::new();
         report.encode(&mut out);
         out.to_vec()
     };
     let decode = |bytes: &[u8]| DiskReport::decode(&mut Bytes::copy_from_slice(bytes)).ok();
-    transcript.check_each("each flag alone", &reports, encode, decode);
+    Transcript::open(recording).check_each("each flag alone", reports, encode, decode);
 }
 
 #[test]

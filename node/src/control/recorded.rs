@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use scatterhoard_recorded::{Transcript, Variants};
-use scatterhoard_ring::{ClusterMap, GroupId, NodeId, PartitionId, ReplicaId};
+use scatterhoard_ring::{ClusterMap, GroupId, LastPositions, NodeId, PartitionId, ReplicaId};
 use scatterhoard_wire::{Versioned, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -152,6 +152,16 @@ fn control_messages_are_those_of_earlier_releases() {
         variants.add(&(map.settings, map.members));
     }
     variants.assert_complete();
+}
+
+/// A start ignores a file that it cannot read, and a recovery may then need an operator.
+#[test]
+fn the_file_of_positions_is_that_of_0_1_3() {
+    let path = scatterhoard_recorded::path("0.1.3/positions.json");
+    let text = std::fs::read_to_string(path).unwrap();
+    let positions: LastPositions = serde_json::from_str(&text).unwrap();
+    assert!(positions.end_of(GroupId::Controller).is_some());
+    assert_eq!(serde_json::to_string(&positions).unwrap(), text.trim_end());
 }
 
 fn check_changes(transcript: &mut Transcript, variants: &mut Variants) {

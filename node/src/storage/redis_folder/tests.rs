@@ -115,3 +115,12 @@ fn a_manifest_quotes_only_unusual_names() {
         assert!(manifest_text(name).starts_with(&format!("file {word} seq 1 type b\n")), "{name}");
     }
 }
+
+#[test]
+fn the_record_of_0_1_3_names_its_dump_as_the_only_copy() {
+    let folder = scatterhoard_recorded::path("0.1.3/only-copy");
+    let dump = folder.join("dump.rdb");
+    let fingerprint = Fingerprint::read(&dump, &dump).unwrap();
+    let record = Record::read(&folder.join("record")).unwrap();
+    assert_eq!(record.role_of(&[fingerprint]), Some(Role::OnlyCopy));
+}

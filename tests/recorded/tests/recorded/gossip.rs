@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_cluster::{
-    Gossip, GossipConfig, LeaderHint, MemoryAdvert, Network, NodeMeta, Secret,
+    Gossip, GossipConfig, LeaderHint, LinkFault, MemoryAdvert, Network, NodeMeta, Secret,
 };
 use scatterhoard_recorded::Transcript;
 use scatterhoard_ring::{
@@ -122,6 +122,17 @@ async fn encrypted_datagrams_of_0_1_1_are_read_and_answered() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_disk_of_0_1_2_is_seen() {
     assert!(replay_encrypted("0.1.2/gossip.txt").await.has_failed_disk);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_links_and_the_compression_of_0_1_3_are_seen() {
+    let NodeMeta { links, memory, .. } = replay_encrypted("0.1.3/gossip.txt").await;
+    assert_eq!(Vec::from_iter(links.into_values()), [LinkFault::NoUdp, LinkFault::Broken]);
+    let MemoryAdvert { compression, saved_percent, saved_bytes, protected_bytes, .. } = memory;
+    assert_eq!(
+        (compression, saved_percent, saved_bytes, protected_bytes),
+        (1, 210, 3 << 20, 1 << 20)
+    );
 }
 
 /// Returns the metadata of the sender.

@@ -35,6 +35,7 @@ struct State {
     exchanges: Vec<Exchange>,
     /// The fault of the next reply to a request of this kind.
     fault: Option<(u8, Fault)>,
+    is_udp_blocked: bool,
 }
 
 /// The bodies of a request and of its reply, if it got one.
@@ -65,6 +66,10 @@ impl MemoryNet {
 
     pub(crate) fn disturb_next_reply(&self, kind: u8, fault: Fault) {
         self.0.lock().fault = Some((kind, fault));
+    }
+
+    pub(crate) fn block_udp(&self) {
+        self.0.lock().is_udp_blocked = true;
     }
 
     /// Copies one direction of a peer connection.
@@ -198,7 +203,8 @@ struct MemorySocket {
 
 impl Datagrams for MemorySocket {
     fn send_to<'a>(&'a self, bytes: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<usize>> {
-        if let Some(socket) = self.net.0.lock().sockets.get(&to) {
+        let state = self.net.0.lock();
+        if let Some(socket) = state.sockets.get(&to).filter(|_| !state.is_udp_blocked) {
             let _lost_if_closed = socket.send((bytes.to_vec(), self.addr));
         }
         ready(Ok(bytes.len())).boxed()

@@ -14,8 +14,12 @@ const SENTINEL: u16 = 26_379;
 const PAUSE: Duration = Duration::from_secs(6);
 
 /// The kinds of requests that each cluster version adds.
-const KINDS: [&str; 3] =
-    ["5078941/request-kinds.txt", "0.1.1/request-kinds.txt", "0.1.2/request-kinds.txt"];
+const KINDS: [&str; 4] = [
+    "5078941/request-kinds.txt",
+    "0.1.1/request-kinds.txt",
+    "0.1.2/request-kinds.txt",
+    "0.1.3/request-kinds.txt",
+];
 
 impl Cluster {
     async fn start_with_folders(&mut self, folder: &Path, version: ClusterVersion, seed: u64) {
@@ -49,6 +53,7 @@ impl Cluster {
             match line.split_once(' ').unwrap_or((line, "")) {
                 ("" | "#", _) => {}
                 ("settle", _) => sleep(PAUSE).await,
+                ("block", "udp") => self.net.block_udp(),
                 ("close", names) => names.split(' ').for_each(|name| drop(clients.remove(name))),
                 ("together", command) => {
                     let node = self.nodes[1].0;
@@ -102,6 +107,11 @@ async fn nodes_exchange_the_messages_of_0_1_1_and_no_other_kinds() {
 #[tokio::test(start_paused = true)]
 async fn nodes_exchange_the_messages_of_0_1_2_and_no_other_kinds() {
     check(ClusterVersion::new(3), "0.1.2/traffic.txt").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_exchange_the_messages_of_0_1_3_and_no_other_kinds() {
+    check(ClusterVersion::new(4), "0.1.3/traffic.txt").await;
 }
 
 async fn check(version: ClusterVersion, recording: &str) {
