@@ -33,14 +33,14 @@ pub fn hoard_writer_path() -> &'static Path {
     BINARY.get_or_init(|| given_or_built("HOARD_WRITER_BIN", "hoard-writer"))
 }
 
-/// The node binary of an earlier release, built from the git history by `scripts/release-binary`.
+/// A program of an earlier release, built from the git history by `scripts/release-binary`.
 ///
 /// # Panics
 /// If it cannot be built.
 #[must_use]
-pub fn release_path(commit: &str) -> PathBuf {
+pub fn release_path(commit: &str, program: &str) -> PathBuf {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/release-binary");
-    let output = Command::new(script).arg(commit).output().expect("the script runs");
+    let output = Command::new(script).args([commit, program]).output().expect("the script runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     PathBuf::from(String::from_utf8_lossy(&output.stdout).trim_end())
 }

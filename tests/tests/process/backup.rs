@@ -29,7 +29,7 @@ fn backup(cluster: &Cluster, dir: &Path, flags: &[&str]) -> ToolOutput {
     hoard("backup", dir, cluster.ports(0).http(), flags)
 }
 
-fn restore(cluster: &Cluster, dir: &Path, flags: &[&str]) -> ToolOutput {
+pub(crate) fn restore(cluster: &Cluster, dir: &Path, flags: &[&str]) -> ToolOutput {
     hoard("restore", dir, cluster.ports(0).http(), flags)
 }
 

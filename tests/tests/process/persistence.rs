@@ -1,6 +1,6 @@
 //! Nodes with `--data-dir`, on real files.
 
-mod recorded;
+pub(crate) mod recorded;
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -145,7 +145,7 @@ pub(crate) fn files(folder: &Path) -> Vec<PathBuf> {
     paths
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+pub(crate) fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("writable");
     for file in files(from) {
         let copy = to.join(file.file_name().expect("a name"));

@@ -43,7 +43,7 @@ fn a_node_without_a_list_notices_members_with_another_secret() {
 
 #[test]
 fn a_node_without_a_list_notices_members_from_5078941_with_another_secret() {
-    notices_members_with_another_secret(&release_path("5078941"));
+    notices_members_with_another_secret(&release_path("5078941", "hoard"));
 }
 
 fn notices_members_with_another_secret(members: &Path) {
@@ -77,7 +77,7 @@ fn notices_members_with_another_secret(members: &Path) {
 
 #[test]
 fn a_node_without_a_list_notices_members_from_e9a73d1_with_another_wire_version() {
-    let mut cluster = Cluster::of_binary(&release_path("e9a73d1"), 3, &[]);
+    let mut cluster = Cluster::of_binary(&release_path("e9a73d1", "hoard"), 3, &[]);
     // After a graceful stop, the others only gossip to its address.
     assert!(cluster.stop(0).success());
     sleep_for(CREATION_TIME);

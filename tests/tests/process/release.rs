@@ -19,9 +19,11 @@ pub(crate) const V0_1_1: Release =
     Release { number: "0.1.1", commit: "5a03514", cluster_version: 2 };
 pub(crate) const V0_1_2: Release =
     Release { number: "0.1.2", commit: "8e669a8", cluster_version: 3 };
+pub(crate) const V0_1_3: Release =
+    Release { number: "0.1.3", commit: "b163d1a2", cluster_version: 4 };
 
 /// The releases whose data folders and backups are in `tests/recorded/`.
-pub(crate) const RECORDED: [Release; 2] = [V0_1_1, V0_1_2];
+pub(crate) const RECORDED: [Release; 3] = [V0_1_1, V0_1_2, V0_1_3];
 
 impl Release {
     pub(crate) fn has(self, feature: Feature) -> bool {
@@ -30,6 +32,11 @@ impl Release {
 
     /// Its `hoard`, which is built first if it is missing.
     pub(crate) fn binary(self) -> PathBuf {
-        release_path(self.commit)
+        release_path(self.commit, "hoard")
+    }
+
+    /// Its `hoard-writer`, which is built first if it is missing.
+    pub(crate) fn writer(self) -> PathBuf {
+        release_path(self.commit, "hoard-writer")
     }
 }

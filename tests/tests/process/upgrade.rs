@@ -8,6 +8,7 @@ mod data;
 mod from_5078941;
 mod from_5a03514;
 mod from_8e669a8;
+mod from_b163d1a2;
 mod leadership;
 mod rolling;
 

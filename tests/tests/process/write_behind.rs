@@ -1,7 +1,10 @@
 //! Write-behind with real processes and PostgreSQL: nodes, workers and the database are killed while producers write.
 
+mod recorded;
+
 use std::collections::HashMap;
 use std::fs::{self, File};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -19,10 +22,12 @@ use scatterhoard_writes::{Counter, Row, Statement, WriteError, Writes};
 use sqlx::PgPool;
 use tokio::time::Instant;
 
+use crate::release::V0_1_3;
+
 const POSTS_COUNT: i64 = 100;
 const PRODUCERS_COUNT: u64 = 50;
 /// Number of kills of nodes, of workers and of the database, unless `KILLS` is set.
-const KILLS_COUNT: u32 = 5;
+const KILLS_COUNT: usize = 5;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -35,6 +40,16 @@ struct Additions {
 
 #[test]
 fn acknowledged_additions_are_counted_once_while_processes_are_killed() {
+    count_while_processes_are_killed([hoard_writer_path(); 2]);
+}
+
+#[test]
+fn the_released_writer_shares_a_queue_with_the_current_one() {
+    count_while_processes_are_killed([&V0_1_3.writer(), hoard_writer_path()]);
+}
+
+/// Runs a worker of each program. Each is killed between a commit and its confirmation.
+fn count_while_processes_are_killed(programs: [&Path; 2]) {
     let kills_count =
         std::env::var("KILLS").map_or(KILLS_COUNT, |count| count.parse().expect("a number"));
     let seed = 20_261_223;
@@ -44,8 +59,11 @@ fn acknowledged_additions_are_counted_once_while_processes_are_killed() {
     let runtime = runtime();
     let pool = runtime.block_on(create_posts(&postgres));
     runtime.block_on(insert_posts(&pool));
-    let mut writers: HashMap<_, _> =
-        (0..2).map(|number| start_writer(&cluster, &postgres, number)).collect();
+    let mut writers = HashMap::new();
+    for (number, program) in programs.into_iter().enumerate() {
+        let (name, writer) = start_writer(program, &cluster, &postgres, number);
+        writers.insert(name, (program, writer));
+    }
 
     let additions: Arc<[Additions]> = (0..POSTS_COUNT).map(|_| Additions::default()).collect();
     let stop = Arc::new(AtomicBool::new(false));
@@ -57,12 +75,19 @@ fn acknowledged_additions_are_counted_once_while_processes_are_killed() {
             runtime.spawn(add_likes(writes, additions, stop, seed + number))
         })
         .collect();
-    for round in 0..kills_count {
+    let mut spared = Vec::from(programs);
+    for round in 0.. {
+        if round >= kills_count && spared.is_empty() {
+            break;
+        }
+        assert!(round < kills_count + 30, "{spared:?} commits no batch");
         let node = random.random_range(0..cluster.len());
         let mut pause = || sleep_for(Duration::from_millis(random.random_range(0..1000)));
         pause();
-        let writer = runtime.block_on(hold_commit(&pool));
-        writers.remove(&writer).expect("it was started").kill();
+        let name = runtime.block_on(hold_commit(&pool));
+        let (program, writer) = writers.remove(&name).expect("it was started");
+        writer.kill();
+        spared.retain(|&it| it != program);
         pause();
         cluster.kill(node);
         pause();
@@ -71,7 +96,8 @@ fn acknowledged_additions_are_counted_once_while_processes_are_killed() {
         cluster.start(node);
         postgres.start_again();
         runtime.block_on(release_commits(&pool));
-        writers.extend([start_writer(&cluster, &postgres, 2 + round)]);
+        let (name, writer) = start_writer(program, &cluster, &postgres, 2 + round);
+        writers.insert(name, (program, writer));
         cluster.wait_ready();
     }
     stop.store(true, Ordering::Relaxed);
@@ -108,7 +134,7 @@ fn all_pending_rows_are_written_after_the_database_was_down() {
     let mut postgres = Postgres::start();
     let runtime = runtime();
     let pool = runtime.block_on(create_posts(&postgres));
-    let _writer = start_writer(&cluster, &postgres, 0);
+    let _writer = start_writer(hoard_writer_path(), &cluster, &postgres, 0);
     let writes = runtime.block_on(Writes::connect(cluster.addresses())).expect("it is ready");
     let put = |id| writes.put(Row::new("posts", [("id", id)]).expect("valid"), [("likes", id)]);
     let wait_until_written = |count| {
@@ -144,7 +170,7 @@ fn dead_letters_are_shown_retried_and_dropped() {
     let table = hoard_queues(&cluster, &[]);
     assert!(table.contains("\ndefault  2     3 "), "{table}");
 
-    let _writer = start_writer(&cluster, &postgres, 0);
+    let _writer = start_writer(hoard_writer_path(), &cluster, &postgres, 0);
     wait_until("both rows are rejected", TIMEOUT, || metric("dead_letters") == 2.0);
     assert!(metric("last_error_timestamp_seconds") > 1e9);
     assert!(hoard_queues(&cluster, &[]).contains("does not exist"));
@@ -245,11 +271,16 @@ async fn insert_posts(pool: &PgPool) {
 }
 
 /// Returns the worker's name, which is also that of its connections to the database.
-fn start_writer(cluster: &Cluster, postgres: &Postgres, number: u32) -> (String, Program) {
+fn start_writer(
+    program: &Path,
+    cluster: &Cluster,
+    postgres: &Postgres,
+    number: usize,
+) -> (String, Program) {
     let name = format!("writer-{number}");
     let log = File::create(cluster.dir().join(format!("{name}.log"))).expect("writable");
     let url = format!("{}&application_name={name}", postgres.url());
-    let mut command = Command::new(hoard_writer_path());
+    let mut command = Command::new(program);
     command.args(["--table", "posts", "--database", &url]).stderr(log);
     command.arg("--nodes").args(cluster.addresses());
     let program = cluster.start_program(&name, &mut command);

@@ -16,12 +16,12 @@ use self::unfinished::Unfinished;
 use super::{End, Stored, check, copy_folder, files};
 use crate::backup::recorded::{fill, recording_path};
 use crate::import::contents::{Server, assert_same};
-use crate::release::{RECORDED, Release, V0_1_2};
+use crate::release::{RECORDED, Release, V0_1_2, V0_1_3};
 
 const LATER: [&str; 3] = ["SET later value", "RPUSH list b", "SREM tree m1"];
 
 /// A node contacts the addresses in its folder, so no other test may use this one.
-const RECORDED_IP: Ipv4Addr = Ipv4Addr::new(127, 39, 1, 1);
+pub(crate) const RECORDED_IP: Ipv4Addr = Ipv4Addr::new(127, 39, 1, 1);
 
 /// The folders of all nodes of a cluster.
 #[derive(Clone, Copy)]
@@ -72,7 +72,7 @@ fn unfinished_moves_end_with_each_key_in_one_database() {
 
 #[test]
 fn unfinished_moves_are_read_from_the_excerpts_after_a_snapshot() {
-    verify_all(&[V0_1_2], 1, &[("snapshot", Moment::KilledDuring(Unfinished::Moves))]);
+    verify_all(&[V0_1_2, V0_1_3], 1, &[("snapshot", Moment::KilledDuring(Unfinished::Moves))]);
 }
 
 #[test]
@@ -83,17 +83,17 @@ fn an_unfinished_reshape_loses_no_key() {
     }
 }
 
-/// Runs the cases at the same time, because a start mostly waits.
+/// Runs the cases of a release at the same time, because a start mostly waits.
 fn verify_all(releases: &[Release], nodes_count: usize, cases: &[(&'static str, Moment)]) {
-    thread::scope(|scope| {
-        for &release in releases {
+    for &release in releases {
+        thread::scope(|scope| {
             for &(mode, moment) in cases {
                 let recording = Recording { release, nodes_count, mode, moment };
                 let thread = thread::Builder::new().name(recording.name());
                 thread.spawn_scoped(scope, move || recording.verify()).expect("a thread starts");
             }
-        }
-    });
+        });
+    }
 }
 
 impl Recording {
@@ -163,7 +163,7 @@ fn name_flags(node: usize, nodes_count: usize) -> Vec<String> {
     }
 }
 
-fn start_on_copies(folders: &[PathBuf]) -> Stored {
+pub(crate) fn start_on_copies(folders: &[PathBuf]) -> Stored {
     Stored::create(hoard_path(), Ipv4Addr::LOCALHOST, folders.len(), |node, copy| {
         copy_folder(&folders[node], copy);
         let report = check(copy).expect_success();

@@ -1,8 +1,9 @@
-//! The records of release 0.1.2 that a start could ignore without losing a key. Each test shows the effect of one.
+//! The records of earlier releases that a start could ignore without losing a key. Each test shows the effect of one.
 
-use std::fs;
+use std::fs::{self, File};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use scatterhoard_replication::copy::{Folder, SystemDisk};
 use scatterhoard_ring::NodeId;
@@ -12,6 +13,7 @@ use tempfile::TempDir;
 
 use super::start_on_copies;
 use crate::backup::recorded::recording_path;
+use crate::backup::restore;
 use crate::import::contents::{Server, text};
 use crate::persistence::{copy_folder, files};
 
@@ -48,9 +50,13 @@ fn fencing_tokens_stay_ahead_after_a_time_reset_and_after_a_start_on_a_full_disk
 /// The release took over the files of a Redis, ran `ACL SETUSER kept +set` and `SET k new`, and wrote such files itself.
 #[test]
 fn a_node_that_replaced_redis_recognizes_its_own_files_and_the_edits_of_its_redis_conf() {
+    ["0.1.2/takeover", "0.1.3/takeover"].into_iter().for_each(continue_takeover);
+}
+
+fn continue_takeover(recording: &str) {
     let mut cluster = Cluster::new(0);
     let dir = cluster.dir().join("redis");
-    copy_folder(&recording_path("0.1.2/takeover"), &dir);
+    copy_folder(&recording_path(recording), &dir);
     let path = dir.join("redis.conf");
     let edited = fs::read_to_string(&path).unwrap().replace("user removed", "user added");
     fs::write(&path, format!("{edited}dir {dir:?}\n")).unwrap();
@@ -75,10 +81,64 @@ fn a_node_that_replaced_redis_recognizes_the_files_that_it_has_imported() {
     fs::remove_file(dir.join("hoard-data/redis-files-written")).unwrap();
     fs::remove_dir_all(dir.join("appendonlydir")).unwrap();
     fs::rename(dir.join("redis-originals/appendonlydir"), dir.join("appendonlydir")).unwrap();
-    let path = dir.join("redis.conf");
-    cluster.add_node(&["--config", path.to_str().unwrap(), "--dir", dir.to_str().unwrap()]);
+    start_in(&mut cluster, &dir);
     cluster.wait_ready();
     wait_until("the decision", Duration::from_secs(60), || {
         cluster.log(0).contains("knows the file")
     });
+}
+
+/// The record says that the release has seen all files, so an unknown one has come later, whatever its time.
+#[test]
+fn a_complete_record_of_the_files_of_redis_reveals_a_restored_one() {
+    let mut cluster = Cluster::new(0);
+    let dir = cluster.dir().join("redis");
+    copy_folder(&recording_path("0.1.3/takeover"), &dir);
+    let restored = dir.join("appendonlydir");
+    fs::remove_dir_all(&restored).unwrap();
+    copy_folder(&recording_path("0.1.2/takeover/redis-originals/appendonlydir"), &restored);
+    for file in files(&restored) {
+        File::open(file).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+    }
+    start_in(&mut cluster, &dir);
+    wait_until("the refusal", Duration::from_secs(60), || cluster.exit_status(0).is_some());
+    assert!(cluster.log(0).contains("appendonly.aof.manifest"), "{}", cluster.log(0));
+}
+
+fn start_in(cluster: &mut Cluster, dir: &Path) {
+    let path = dir.join("redis.conf");
+    let [path, dir] = [&path, dir].map(|it| it.to_str().expect("a text"));
+    cluster.add_node(&["--config", path, "--dir", dir]);
+}
+
+#[test]
+fn the_settings_of_version_4_return_from_a_folder_and_from_a_backup() {
+    const UNSHARDED: &str = "--any-key-database-0=unsharded";
+    let mut started = Cluster::new(0);
+    let folder = started.dir().join("data");
+    copy_folder(&recording_path("0.1.3/settings/data"), &folder);
+    started.add_node(&[UNSHARDED, "--data-dir", folder.to_str().unwrap()]);
+    started.wait_ready();
+    assert_setting(&started, "lost-majority", "continue");
+
+    let restored = Cluster::with_flags(1, &[UNSHARDED]);
+    let backup = recording_path("0.1.3/settings/backup");
+    let _report = restore(&restored, &backup, &[]).expect_success();
+    for cluster in [started, restored] {
+        assert_setting(&cluster, "noeviction-databases", "0");
+        assert_setting(&cluster, "divide-plain-multi", "yes");
+        let ports = cluster.ports(0);
+        for (addr, database, value) in [
+            (ports.any_key(), 0, "job"),
+            (ports.any_key(), 1, "cached"),
+            (ports.listen(), 0, "cached"),
+        ] {
+            assert_eq!(Server::open(addr, database).run("GET k"), Value::bulk(value));
+        }
+    }
+}
+
+fn assert_setting(cluster: &Cluster, name: &'static str, value: &'static str) {
+    let reply = Server::open(cluster.ports(0).any_key(), 0).run(&format!("CONFIG GET {name}"));
+    assert_eq!(reply, Value::Array(vec![Value::bulk(name), Value::bulk(value)]));
 }

@@ -1,0 +1,49 @@
+//! Upgrades from release 0.1.3, which has cluster version 4.
+
+use super::{all_at_once, leadership, rolling};
+use crate::release::V0_1_3;
+
+#[test]
+fn a_cluster_is_upgraded_under_load_with_a_kill_and_a_rollback() {
+    rolling::under_load(V0_1_3, None);
+}
+
+#[test]
+fn both_releases_elect_each_other_transfer_the_leadership_and_replicate() {
+    leadership::in_both_directions(V0_1_3);
+}
+
+#[test]
+fn a_single_node_is_upgraded_with_a_temporary_second_one() {
+    rolling::single_node_with_a_second_one(V0_1_3);
+}
+
+#[test]
+fn a_cluster_with_folders_is_upgraded_under_load_with_a_kill_and_a_rollback() {
+    rolling::under_load(V0_1_3, Some("everysec"));
+}
+
+#[test]
+fn all_nodes_change_their_release_after_a_kill_and_after_a_stop_in_the_mode_always() {
+    all_at_once::under_load(V0_1_3, 3, "always");
+}
+
+#[test]
+fn all_nodes_change_their_release_after_a_kill_and_after_a_stop_in_the_mode_everysec() {
+    all_at_once::under_load(V0_1_3, 3, "everysec");
+}
+
+#[test]
+fn all_nodes_change_their_release_after_a_kill_and_after_a_stop_in_the_mode_snapshot() {
+    all_at_once::under_load(V0_1_3, 3, "snapshot");
+}
+
+#[test]
+fn a_single_node_changes_its_release_after_a_kill_and_after_a_stop() {
+    all_at_once::under_load(V0_1_3, 1, "always");
+}
+
+#[test]
+fn the_old_release_refuses_all_folders_after_the_upgrade_and_damages_none() {
+    all_at_once::late_rollback(V0_1_3);
+}
