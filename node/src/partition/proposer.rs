@@ -29,7 +29,10 @@ use self::held_back::HeldBack;
 use self::in_flight::{InFlight, release_clock_late};
 use crate::partition::admission::AdmittedSteps;
 use crate::partition::context::PartitionContext;
-use crate::partition::eviction::{self, decision::Writes};
+use crate::partition::eviction::{
+    self,
+    decision::{KEYS_COUNT_MAX, Writes},
+};
 use crate::partition::job::{BackgroundGuard, Job};
 use crate::partition::listener::{ProposedEntry, TrackingId};
 use crate::partition::{Partition, Payload, Source, WriteBatch, WriteError};
@@ -48,6 +51,9 @@ pub(super) const ENTRY_BYTES_MAX: usize = 256 * 1024;
 /// No further entry is added to those in progress at this size, so that followers can report congested disks in time.
 const IN_FLIGHT_BYTES_MAX: usize = 16 << 20;
 
+/// Writes of this size need no evictions of their own: a full slice of the smallest keys frees more.
+const SLICE_WRITES_BYTES: usize = 8 << 10;
+
 /// Pause between two entries that only evict, because other tasks share the thread.
 const EVICT_PAUSE: Duration = Duration::from_millis(2);
 
@@ -61,6 +67,8 @@ struct NewEntry {
     weight: usize,
     /// Number of steps at the beginning that evict keys.
     evictions_count: usize,
+    /// Their length, with the header. It does not count for the size limit, or it would displace the writes for which they make room.
+    evictions_bytes: usize,
     /// The sessions of the other steps, in order.
     waiters: Vec<Waiter>,
     /// The only term in which it may be appended. Set by jobs and forwarded writes, or else before the proposal.
@@ -171,27 +179,32 @@ async fn propose(
     pending: &mut InFlight,
 ) -> bool {
     assert!(pending.is_empty(), "jobs and evictions read the state after all earlier entries");
-    let added_bytes =
-        jobs.added_bytes + batches.iter().map(|batch| batch.steps_bytes as u64).sum::<u64>();
     jobs.queue.extend(batches.extract_if(.., |batch| batch.is_job));
+    // An entry evicts only for writes that it will have. Jobs come first, and may leave no room for any.
+    let is_turn_of_jobs = !jobs.queue.is_empty() && !jobs.must_yield;
+    let own_count = if is_turn_of_jobs { 0 } else { count_in_one_entry(batches) };
+    let added_bytes = jobs.added_bytes + steps_bytes(&batches[..own_count]) as u64;
     // Only the first entry evicts. Keys are chosen from the current store, and an entry in progress might give
     // such a key a new value first.
     let (mut entry, now) = begin_entry(core, partition);
-    entry.evictions_count = append_evictions(core, partition, &mut entry.bytes, (now, added_bytes));
-    let has_evicted = entry.evictions_count > 0;
+    let victims_count = append_evictions(core, partition, &mut entry, (now, added_bytes));
+    let has_evicted = victims_count > 0;
     jobs.added_bytes =
         if has_evicted { jobs.added_bytes.saturating_sub(ENTRY_BYTES_MAX as u64) } else { 0 };
-    if !jobs.queue.is_empty() && jobs.added_bytes == 0 && !jobs.must_yield {
+    if is_turn_of_jobs && jobs.added_bytes == 0 {
         let Some(evaluated) = evaluation::add_jobs(core, partition, entry, jobs).await else {
             return false;
         };
         entry = evaluated;
     }
-    // The time of an entry with a long job is too old for other writes. They get the next entry.
-    jobs.must_yield = (entry.background.is_some() || entry.is_closed) && !batches.is_empty();
-    let count = if jobs.must_yield { 0 } else { batches.len() };
-    let steps_bytes = batches[..count].iter().map(|batch| batch.steps_bytes).sum::<usize>();
-    entry.bytes.reserve(steps_bytes.min(ENTRY_BYTES_MAX));
+    // After a full slice, more remains to evict. The other writes then wait for an entry that evicts for them.
+    let lacks_room =
+        victims_count >= KEYS_COUNT_MAX && steps_bytes(&batches[own_count..]) > SLICE_WRITES_BYTES;
+    // The time of an entry with a long job is too old for other writes. They get the next entry, too.
+    let others_wait = lacks_room || entry.background.is_some() || entry.is_closed;
+    let count = if others_wait { own_count } else { batches.len() };
+    jobs.must_yield = is_turn_of_jobs && count < batches.len();
+    entry.bytes.reserve(steps_bytes(&batches[..count]).min(ENTRY_BYTES_MAX));
     let mut remaining = batches.drain(..count).peekable();
     loop {
         prefault(remaining.peek().map_or(0, |batch| batch.steps_bytes)).await;
@@ -217,7 +230,8 @@ async fn propose(
             || partition.group.disk_pace() != DiskPace::Ready
         {
             // The time stands still until a long entry is applied, so the TTLs of the others would start too early.
-            *batches = remaining.collect();
+            let remaining = Vec::from_iter(remaining);
+            batches.splice(..0, remaining);
             jobs.must_yield = has_jobs;
             return has_evicted;
         }
@@ -301,6 +315,20 @@ fn begin_entry(core: &PartitionContext, partition: &Partition) -> (NewEntry, Uni
     (NewEntry { bytes, ..NewEntry::default() }, now)
 }
 
+fn steps_bytes(batches: &[WriteBatch]) -> usize {
+    batches.iter().map(|batch| batch.steps_bytes).sum()
+}
+
+/// Number of the first write batches that fit into an empty entry. The very first one always does.
+fn count_in_one_entry(batches: &[WriteBatch]) -> usize {
+    let mut bytes = 0;
+    let excess = batches.iter().position(|batch| {
+        bytes += batch.steps_bytes + batch.weight;
+        bytes > ENTRY_BYTES_MAX
+    });
+    excess.map_or(batches.len(), |at| at.max(1))
+}
+
 /// Adds as many write batches as fit. Cancelled batches are left out.
 fn add_batches(
     partition: &Partition,
@@ -311,7 +339,8 @@ fn add_batches(
     while let Some(batch) = batches.next_if(|batch| {
         let batch_bytes = batch.steps_bytes + batch.weight;
         entry.waiters.is_empty()
-            || entry.bytes.len() + entry.weight + batch_bytes <= ENTRY_BYTES_MAX
+            || entry.bytes.len() - entry.evictions_bytes + entry.weight + batch_bytes
+                <= ENTRY_BYTES_MAX
     }) {
         let Some(Payload::Steps(steps)) = batch.claim() else { continue };
         if has_move_locks && partition.writes_moving_key(&steps) {
@@ -342,22 +371,25 @@ fn add_batches(
     }
 }
 
-/// Appends the next evictions, if this node or a follower's node lacks memory. Returns the number of steps.
+/// Appends the next evictions, if this node or a follower's node lacks memory. Returns the number of keys.
 fn append_evictions(
     core: &PartitionContext,
     partition: &Partition,
-    bytes: &mut Vec<u8>,
+    entry: &mut NewEntry,
     (now, added_bytes): (UnixMillis, u64),
 ) -> usize {
     let writes = Writes::Entry { bytes: added_bytes };
     let victims = partition.select_victims(core, &partition.store.lock(), writes, now);
-    let mut steps_count = 0;
     for victims in victims.chunk_by(|one, next| one.slot == next.slot) {
         let keys = victims.iter().map(|victim| &*victim.key).collect();
-        encode_step(bytes, &Step { slot: victims[0].slot, write: Write::Evict { keys } });
-        steps_count += 1;
+        encode_step(
+            &mut entry.bytes,
+            &Step { slot: victims[0].slot, write: Write::Evict { keys } },
+        );
+        entry.evictions_count += 1;
     }
-    steps_count
+    entry.evictions_bytes = entry.bytes.len();
+    victims.len()
 }
 
 fn send_results(

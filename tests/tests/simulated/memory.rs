@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Liveness;
 use scatterhoard_check::history::Action;
+use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_store::Policy;
 use scatterhoard_tests::sim::{Cluster, Connection, Port, ProcessState};
 
@@ -48,6 +49,39 @@ fn a_reduced_memory_limit_is_reached_gradually_while_writes_continue() {
     assert!(used_bytes(&mut cluster, 1) > 2 * MIB, "it evicted more than it had to");
     assert_eq!(cluster.send_command(&connection, "GET key:1999").len(), 80);
     cluster.wait_converged();
+}
+
+#[test]
+fn an_entry_that_a_job_closes_does_not_evict_for_the_next_write() {
+    write_together_while_evicting("MOVE key:29999 1", 200_000);
+}
+
+#[test]
+fn an_entry_does_not_evict_for_a_write_that_is_too_large_for_it() {
+    write_together_while_evicting("APPEND new 1", 300_000);
+}
+
+/// The proposer takes a command and a large write at once. The invariant of slices judges its entries.
+fn write_together_while_evicting(command: &str, value_bytes: usize) {
+    let builder = Cluster::builder(3).partitions(1).maxmemory(16 * MIB, Policy::AllKeysLru);
+    let mut cluster = builder.build(612);
+    let leader = cluster.leader_of("k");
+    assert_eq!(cluster.send_once(leader, "SELECT 1\nSET k v"), "OK\nOK");
+    cluster.wait_stable();
+    let leader = cluster.leader_of("k");
+    let [first, second] = [(); 2].map(|()| cluster.open_connection(leader, Port::AnyKey));
+    assert_eq!(for_keys(&mut cluster, &first, 30_000, set), Vec::<String>::new());
+    cluster.hold_tasks_at(leader, Failpoint::BeforePropose);
+    assert_eq!(cluster.send_command(&first, "CONFIG SET maxmemory 3mb"), "OK");
+    cluster.wait(SECOND / 4);
+    let small = cluster.spawn_command(&first, command);
+    cluster.wait(SECOND / 20);
+    let large = cluster.spawn_command(&second, &format!("SET large {}", "v".repeat(value_bytes)));
+    cluster.wait(SECOND / 10);
+    assert!(used_bytes(&mut cluster, leader) > 3 * MIB + MIB / 2, "too little is left to evict");
+    cluster.resume(leader);
+    assert_eq!([small, large].map(|task| cluster.wait_task(&task)), ["1", "OK"]);
+    cluster.wait_until("the limit holds", |cluster| used_bytes(cluster, leader) <= 3 * MIB);
 }
 
 #[test]

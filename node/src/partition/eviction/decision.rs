@@ -21,7 +21,7 @@ const MARGIN_BYTES: u64 = 64 << 10;
 
 /// Maximum number of keys in a slice, so that it takes at most a few milliseconds. After `maxmemory` is lowered, memory
 /// shrinks slice by slice, and clients and heartbeats are served in between.
-const KEYS_COUNT_MAX: usize = 512;
+pub(crate) const KEYS_COUNT_MAX: usize = 512;
 
 /// An entry evicts at least 1.5 times the bytes that it writes, however small the keys are, up to this limit.
 /// So memory shrinks at any write rate.
