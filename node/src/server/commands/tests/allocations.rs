@@ -1,17 +1,34 @@
 //! The allocations of a node for one request. Unlike its time, they do not depend on the machine.
 
 use super::*;
+use crate::partition::proposer::propose_time;
 
 /// Requests in one pipeline.
 const REQUESTS_COUNT: u64 = 50;
 
-/// A new node needs a moment until it writes without its log. Buffers grow in the first rounds, and timers run in some others.
-const ROUNDS_COUNT_MAX: usize = 10_000;
+/// Buffers grow in the first rounds, and timers run in some others, so the median counts.
+const ROUNDS_COUNT: usize = 101;
 
-/// Checks that a pipeline comes to need at most this many allocations for each repetition of the lines, rounded down.
+/// Waits until the node writes without its log. That begins with an entry after the leader has found itself alone.
+async fn wait_for_sole_replicas(node: &TestNode) {
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    assert!(replies_to(node.any_key, &["DBSIZE"]).await.starts_with(":0"));
+    let partitions = Vec::from_iter(node.inner.core.partitions.routing.load().all_local().cloned());
+    assert!(!partitions.is_empty());
+    for partition in partitions {
+        while !partition.is_sole_replica(&partition.store.lock()) {
+            assert!(tokio::time::Instant::now() < deadline, "the node keeps using its log");
+            propose_time(&partition, deadline).await;
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+/// Checks that a pipeline usually needs at most this many allocations for each repetition of the lines, rounded down.
 fn check_allocations(lines: &[&str], replies: &str, count_max: u64) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let node = runtime.block_on(node());
+    runtime.block_on(wait_for_sole_replicas(&node));
     let mut stream = runtime.block_on(SystemNet.connect(node.any_key)).unwrap();
     let request = |number: u64| lines.join("\r\n").replace('#', &number.to_string()) + "\r\n";
     let sent: String = (0..REQUESTS_COUNT).map(request).collect();
@@ -27,8 +44,9 @@ fn check_allocations(lines: &[&str], replies: &str, count_max: u64) {
         assert_eq!(String::from_utf8_lossy(&received), expected);
         counted.count_total / REQUESTS_COUNT
     };
-    let is_reached = (0..ROUNDS_COUNT_MAX).any(|_| (0..3).all(|_| round() <= count_max));
-    assert!(is_reached, "{} allocations for {lines:?}", round());
+    let mut counts = [(); ROUNDS_COUNT].map(|()| round());
+    counts.sort_unstable();
+    assert!(counts[ROUNDS_COUNT / 2] <= count_max, "allocations for {lines:?}: {counts:?}");
     runtime.block_on(node.shutdown());
 }
 
