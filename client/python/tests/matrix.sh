@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the package with other versions of its dependencies. `scripts/test python` runs it.
 #
-#   matrix.sh DIR          the oldest and the newest redis-py, with and without hiredis
+#   matrix.sh DIR          the oldest redis-py without hiredis; with level=long, the other combinations too
 #   matrix.sh DIR PYTHON   all tests with this interpreter, gevent, the newest packages, and new generated examples
 #
 # DIR is an absolute path. DIR/venv must have the packages of requirements.txt.
@@ -28,7 +28,9 @@ mkdir -p "$dir/no-hiredis"
 echo 'raise ImportError' >"$dir/no-hiredis/hiredis.py"
 
 # The other tests have the newest with hiredis. The package uses redis-py for URLs and for the errors of locks.
-for PYTHONPATH in "$oldest" "$oldest:$dir/no-hiredis" "$dir/no-hiredis"; do
+paths=("$oldest:$dir/no-hiredis")
+if [[ ${level:-} == long ]]; then paths+=("$oldest" "$dir/no-hiredis"); fi
+for PYTHONPATH in "${paths[@]}"; do
   export PYTHONPATH
   "$python" -c 'import redis; print("redis-py", redis.__version__, "hiredis:", redis.utils.HIREDIS_AVAILABLE)'
   "$python" "${pytest[@]}" tests/test_servers.py tests/test_django.py

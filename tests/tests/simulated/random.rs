@@ -191,6 +191,20 @@ fn random_runs_are_linearizable_and_violate_no_invariant() {
 }
 
 #[test]
+fn the_seeds_that_have_failed_pass() {
+    let lines = include_str!("failed_seeds.txt").lines();
+    let mut results = Results::default();
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let mut words = line.split_whitespace();
+        let module = words.next().expect(line);
+        let seed = words.next().and_then(|it| it.parse().ok()).expect(line);
+        results.add(module, seed, &run_in_process(module, seed));
+    }
+    assert!(results.failed.is_empty(), "these seeds failed: {:?}", results.failed);
+    assert!(results.undecided.is_empty(), "too hard for the checker: {:?}", results.undecided);
+}
+
+#[test]
 fn coverage_counts_are_parsed_as_written() {
     let mut counts = Coverage::default();
     counts.add("writes in doubt");
@@ -336,6 +350,7 @@ impl Results {
             let fixed =
                 std::env::var("SETTINGS").map_or(String::new(), |it| format!("SETTINGS='{it}' "));
             println!("replay: {fixed}SEED={seed} cargo test --test simulated {module}::the_run");
+            println!("add \"{module} {seed}\" to tests/tests/simulated/failed_seeds.txt");
             self.failed.push(seed);
         }
     }
