@@ -14,6 +14,7 @@ mod generated;
 mod import;
 mod node;
 mod node_flags;
+mod overview;
 mod queues;
 #[cfg(test)]
 mod tests;
@@ -38,6 +39,9 @@ pub(crate) use self::queues::{DeadLetterName, QueuesArgs, QueuesCommand, Selecti
 pub(crate) use self::tls::TlsArgs;
 pub(crate) use self::values::{BoundedInt, LogFilter};
 
+const UNITS: &str =
+    "Times are written 200ms, 30s, 5m; sizes 512kb, 64mb, 1.5gb; limits of memory also 50%.";
+
 /// A peer-to-peer cache cluster with the Redis protocol and well-defined guarantees.
 ///
 /// `hoard node` alone creates a cluster of one node. `hoard node --join HOST:PORT` adds a node to a cluster,
@@ -46,10 +50,8 @@ pub(crate) use self::values::{BoundedInt, LogFilter};
 #[derive(Parser)]
 #[command(name = "hoard", version, args_override_self = true, arg_required_else_help = true)]
 #[command(disable_help_subcommand = true, max_term_width = 100)]
-#[command(
-    after_help = "Times are written 200ms, 30s, 5m; sizes 512kb, 64mb, 1.5gb; limits of memory also 50%. \
-`hoard COMMAND --help` explains a command."
-)]
+#[command(help_template = overview::commands_by_task())]
+#[command(after_help = format!("{UNITS}\n`hoard COMMAND --help` explains a command."))]
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -72,6 +74,7 @@ pub(crate) enum Command {
     /// On SIGTERM or SIGINT (Ctrl-C), the node leaves: it hands over its leaderships and data, then stops. A
     /// second signal stops it immediately. With persistence, it hands over only its leaderships, and keeps its files.
     /// SIGHUP is ignored, as in Redis.
+    #[command(after_help = overview::common_node_flags(), after_long_help = UNITS)]
     Node(Box<NodeArgs>),
     /// Show the members, the partitions and any problems
     ///
@@ -83,7 +86,7 @@ pub(crate) enum Command {
     /// Keys: the left and right arrows select the column to sort by, p pauses, q quits. Tab selects the table
     /// below the members; the up and down arrows scroll it.
     Top(TopArgs),
-    /// Measure throughput and latency of any Redis-compatible server or cluster; writes keys
+    /// Measure throughput and latency of any Redis server or cluster; writes keys
     ///
     /// Writes keys that start with --prefix, and deletes them at the end. The load slows down other clients, and a
     /// full server may evict their keys.
@@ -96,9 +99,10 @@ pub(crate) enum Command {
     ///
     /// A restricted user needs `~hoard-bench:* +ping +cluster|slots +select +get +set +del`.
     Bench(BenchArgs),
-    /// Exit with 0 once the cluster is ready: all partitions have a leader, are fully replicated and balanced
+    /// Exit with 0 once the cluster is ready
     ///
-    /// Exits with 1 and the reasons if it is not ready, or not within --wait.
+    /// All partitions then have a leader, are fully replicated and balanced. Exits with 1 and the reasons if it is not
+    /// ready, or not within --wait.
     Ready(ReadyArgs),
     /// Remove a node from the cluster without data loss
     ///
@@ -153,7 +157,7 @@ pub(crate) enum Command {
     ///
     /// Without --ended or --accept-damage, nothing is changed. Exits with 1 while a group waits.
     Recover(RecoverArgs),
-    /// Show queues of pending database writes, and handle the rows that a database rejected
+    /// Show queues of pending database writes, and handle rejected rows
     ///
     /// For each queue: the rows and operations that wait for a worker, their memory, the age of the oldest one, the
     /// rejected rows (dead letters), and the last error of a worker.
@@ -168,7 +172,7 @@ pub(crate) enum Command {
     /// All members need a --data-dir. The cluster serves clients during a change. Waits until the promise of the mode
     /// holds, and exits with 1 if it does not within --wait.
     Persistence(PersistenceArgs),
-    /// Show the memory that compression saves on each member, or estimate what it would save
+    /// Show the memory that compression saves on each member, or estimate it
     ///
     /// Changes nothing. Each node has its own mode: --compression of `hoard node`, or CONFIG SET compression.
     ///
@@ -198,10 +202,10 @@ pub(crate) enum Command {
     /// Verifies all files first: a damaged or incomplete backup changes nothing. Writes through the any-key port, so
     /// --password is that of a user, not the admin token. Pending database writes are listed, but not restored.
     Restore(RestoreArgs),
-    /// Copy the keys and functions of a running server, an RDB file or append-only files into a cluster
+    /// Copy a running server, an RDB file or append-only files into a cluster
     ///
-    /// Copies all databases with their deadlines, and of a cluster all shards. Stop the writers of the source first,
-    /// or use --follow, which also copies later changes.
+    /// Copies the functions, all databases with their deadlines, and of a cluster all shards. Stop the writers of the
+    /// source first, or use --follow, which also copies later changes.
     ///
     /// Lists everything that was left out, and then exits with 1.
     Import(ImportArgs),
@@ -220,7 +224,7 @@ pub(crate) enum Command {
     /// Without a connection between them this cannot be guaranteed, and each may create one: send the command
     /// to one node only.
     Bootstrap(AdminArgs),
-    /// Complete a rolling upgrade: activate the highest cluster version that all members support
+    /// Complete a rolling upgrade: activate the highest common cluster version
     ///
     /// First install the new release on one node after the other. Until this command, a node can return to its
     /// earlier release, and new features are refused; afterwards it cannot. With --auto-upgrade yes, the cluster

@@ -29,7 +29,7 @@ pub(crate) struct NodeArgs {
     ///
     /// The arguments of redis-server work like further lines of a redis.conf, or of an empty one: `hoard node
     /// [redis.conf] --appendonly yes --save 60 1`. A name that is also a flag below is that flag.
-    #[arg(long, env = "HOARD_CONFIG", value_name = "FILE")]
+    #[arg(long, env = "HOARD_CONFIG", value_name = "FILE", hide_short_help = true)]
     pub(crate) config: Option<PathBuf>,
 
     #[command(flatten)]
@@ -159,6 +159,7 @@ fn arg(flag: &'static NodeFlag) -> Arg {
         .env(flag.variable.as_str())
         .value_name(flag.spec.value)
         .help(&flag.help)
+        .hide_short_help(true)
         .help_heading(flag.spec.section.heading())
         .action(ArgAction::Set)
         .value_parser(move |text: &str| flag.check_syntax(text));

@@ -86,6 +86,18 @@ fn the_help_of_a_node_explains_every_flag_and_variable() {
 }
 
 #[test]
+fn the_short_help_of_a_node_fits_on_a_screen() {
+    let help = Cli::command()
+        .find_subcommand_mut("node")
+        .unwrap()
+        .clone()
+        .term_width(100)
+        .render_help()
+        .to_string();
+    assert!(help.lines().count() <= 24 && help.contains("--join <"), "{help}");
+}
+
+#[test]
 fn every_flag_is_documented() {
     for command in Cli::command().get_subcommands() {
         assert!(command.get_about().is_some(), "{}", command.get_name());
@@ -133,10 +145,11 @@ fn the_help_contains_the_defaults() {
 
 #[test]
 fn the_help_of_the_other_commands_is_complete() {
-    let top = Cli::command().render_long_help().to_string();
-    for command in ["node", "status", "ready", "drain", "leave", "queues", "version"] {
-        assert!(top.contains(&format!("\n  {command} ")), "{command}");
+    let top = Cli::command().term_width(100).render_long_help().to_string();
+    for command in Cli::command().get_subcommands() {
+        assert_eq!(top.matches(&format!("\n  {command} ")).count(), 1, "{command}");
     }
+    assert!(top.lines().all(|line| line.len() <= 100), "{top}");
     for command in ["status", "ready", "drain", "leave", "queues"] {
         assert!(help_of(command).contains("--http <ADDR>"), "{command}");
     }

@@ -77,8 +77,8 @@ fn add_command_lines(released: &Names, names: &mut Names) {
         if !error.is_empty() || !names.insert(format!("command {command}")) {
             continue;
         }
-        let subcommands = text.lines().skip_while(|line| *line != "Commands:").skip(1);
-        let subcommands = subcommands.take_while(|line| !line.is_empty());
+        let subcommands =
+            text.split("\n\n").filter(|it| it.starts_with("Commands")).flat_map(str::lines);
         let subcommands = subcommands.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         let subcommands = subcommands.filter(|name| !["", "help"].contains(name));
         commands.extend(subcommands.map(|name| format!("{command} {name}")));
