@@ -1,4 +1,4 @@
-"""Runs the commands of docs/getting-started.md, and compares their output with the page.
+"""Runs the commands of README.md and docs/getting-started.md, and compares their output with the pages.
 
 Only ports, the folder of the cluster and the path of the example differ. The line `…` stands for any lines.
 HOARD_BIN is the path of hoard.
@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
+README = (ROOT / "README.md").read_text(encoding="utf-8")
 PAGE = (ROOT / "docs/getting-started.md").read_text(encoding="utf-8")
 EXAMPLE = ROOT / "client/examples/cached.rs"
 CARGO_RUN = "cargo run -q -p scatterhoard-client --example cached --"
@@ -22,18 +23,18 @@ TIMEOUT_SECONDS = 120
 FAILOVER_SECONDS = 15
 
 
-def blocks(language: str) -> list[str]:
-    return re.findall(f"```{language}\n(.*?)```", PAGE, re.DOTALL)
+def blocks(page: str, language: str) -> list[str]:
+    return re.findall(f"```{language}\n(.*?)```", page, re.DOTALL)
 
 
-def steps() -> list[tuple[str, str]]:
+def steps(page: str) -> list[tuple[str, str]]:
     """Returns each command with its expected output."""
-    return re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", "".join(blocks("console")), re.MULTILINE)
+    return re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", "".join(blocks(page, "console")), re.MULTILINE)
 
 
 def adapt(command: str, port: int, folder: str, example: str) -> list[str]:
     command = re.sub(r"\b[789]00\d\b", lambda it: str(int(it[0]) - 7001 + port), command)
-    words = shlex.split(command.replace(CARGO_RUN, shlex.quote(example)))
+    words = shlex.split(command.replace(CARGO_RUN, shlex.quote(example)), comments=True)
     if words[0] == "scripts/cluster":
         return [*words, "--dir", folder, *(["--port", str(port)] if words[1] == "up" else [])]
     if words[0] == "redis-cli":
@@ -55,15 +56,20 @@ def main() -> None:
     parser.add_argument("--port", type=int, required=True, help="the first port of the cluster")
     parser.add_argument("--example", required=True, help="the built example")
     args = parser.parse_args()
-    if blocks("rust,no_run") != [EXAMPLE.read_text(encoding="utf-8").split("\n\n", 1)[1]]:
+    if blocks(PAGE, "rust,no_run") != [EXAMPLE.read_text(encoding="utf-8").split("\n\n", 1)[1]]:
         sys.exit(f"the program of the page differs from {EXAMPLE}")
-    if not steps():
+    for page in (README, PAGE):
+        follow(page, args.port, args.example)
+
+
+def follow(page: str, port: int, example: str) -> None:
+    if not steps(page):
         sys.exit("the page has no commands")
     with tempfile.TemporaryDirectory() as folder:
         try:
-            for command, expected in steps():
+            for command, expected in steps(page):
                 print(f"$ {command}", flush=True)
-                output = run(adapt(command, args.port, folder, args.example))
+                output = run(adapt(command, port, folder, example))
                 if not re.fullmatch(re.escape(expected).replace(re.escape("…\n"), "(?:.*\n)*"), output):
                     sys.exit(f"the page has:\n{expected}the output is:\n{output}")
         finally:
