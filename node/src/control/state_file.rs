@@ -250,6 +250,14 @@ mod tests {
     }
 
     #[test]
+    fn the_file_of_0_1_3_has_the_names_of_the_members() {
+        let path = scatterhoard_recorded::path("0.1.3/records/members.toml");
+        let known = KnownMembers::parse(&std::fs::read_to_string(path).unwrap()).unwrap();
+        assert_eq!(known.members.len(), 3);
+        assert_eq!(known.names["n3"].to_string(), "127.0.0.3:16379");
+    }
+
+    #[test]
     fn a_damaged_file_is_refused() {
         let text = remembered().to_toml("n1");
         let half = &text[..text.len() / 2];

@@ -247,6 +247,15 @@ mod tests {
     }
 
     #[test]
+    fn the_record_of_0_1_3_keeps_its_unconfirmed_file() {
+        let path = scatterhoard_recorded::path("0.1.3/records/redis-conf.json");
+        let text = std::fs::read_to_string(path).unwrap();
+        let record: Record = serde_json::from_str(&text).unwrap();
+        assert_eq!(record.possible().count(), 2);
+        assert_eq!(serde_json::to_string(&record).unwrap(), text);
+    }
+
+    #[test]
     fn only_edited_lines_change_the_users_of_the_cluster() {
         // The earlier file, the edited one, the users of the cluster, and the result.
         for (earlier, edited, cluster, expected) in [

@@ -124,3 +124,13 @@ fn the_record_of_0_1_3_names_its_dump_as_the_only_copy() {
     let record = Record::read(&folder.join("record")).unwrap();
     assert_eq!(record.role_of(&[fingerprint]), Some(Role::OnlyCopy));
 }
+
+#[test]
+fn no_line_in_the_records_of_0_1_3_is_ignored() {
+    for (name, role) in [("files-after-import", Role::Seen), ("files-after-save", Role::Export)] {
+        let path = scatterhoard_recorded::path("0.1.3/records").join(name);
+        let record = Record::read(&path).unwrap();
+        assert!(record.roles.values().all(|it| *it == role));
+        assert_eq!(record.to_string(), fs::read_to_string(path).unwrap());
+    }
+}
