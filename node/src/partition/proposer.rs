@@ -180,7 +180,7 @@ async fn propose(
 ) -> bool {
     assert!(pending.is_empty(), "jobs and evictions read the state after all earlier entries");
     jobs.queue.extend(batches.extract_if(.., |batch| batch.is_job));
-    // An entry evicts only for writes that it will have. Jobs come first, and may leave no room for any.
+    // An entry evicts for the last jobs, and for the batches that it is sure to have. New jobs may leave no room for any.
     let is_turn_of_jobs = !jobs.queue.is_empty() && !jobs.must_yield;
     let own_count = if is_turn_of_jobs { 0 } else { count_in_one_entry(batches) };
     let added_bytes = jobs.added_bytes + steps_bytes(&batches[..own_count]) as u64;
@@ -197,9 +197,10 @@ async fn propose(
         };
         entry = evaluated;
     }
-    // After a full slice, more remains to evict. The other writes then wait for an entry that evicts for them.
-    let lacks_room =
-        victims_count >= KEYS_COUNT_MAX && steps_bytes(&batches[own_count..]) > SLICE_WRITES_BYTES;
+    // After a full slice, more may remain to evict. Writes that have already waited for other partitions do not wait again.
+    let lacks_room = victims_count >= KEYS_COUNT_MAX
+        && needs_own_evictions(batches, own_count)
+        && !partition.demands.must_wait(&partition.memory);
     // The time of an entry with a long job is too old for other writes. They get the next entry, too.
     let others_wait = lacks_room || entry.background.is_some() || entry.is_closed;
     let count = if others_wait { own_count } else { batches.len() };
@@ -315,18 +316,32 @@ fn begin_entry(core: &PartitionContext, partition: &Partition) -> (NewEntry, Uni
     (NewEntry { bytes, ..NewEntry::default() }, now)
 }
 
+/// The length of the steps, without those of sessions that have given up.
 fn steps_bytes(batches: &[WriteBatch]) -> usize {
-    batches.iter().map(|batch| batch.steps_bytes).sum()
+    batches.iter().filter(|it| !it.result_sender.is_closed()).map(|it| it.steps_bytes).sum()
+}
+
+/// The share of a write batch in the size limit of an entry.
+fn share_bytes(batch: &WriteBatch) -> usize {
+    if batch.result_sender.is_closed() { 0 } else { batch.steps_bytes + batch.weight }
 }
 
 /// Number of the first write batches that fit into an empty entry. The very first one always does.
 fn count_in_one_entry(batches: &[WriteBatch]) -> usize {
     let mut bytes = 0;
     let excess = batches.iter().position(|batch| {
-        bytes += batch.steps_bytes + batch.weight;
+        bytes += share_bytes(batch);
         bytes > ENTRY_BYTES_MAX
     });
     excess.map_or(batches.len(), |at| at.max(1))
+}
+
+/// Returns true if the batches after the first ones should wait for an entry that evicts for them. Not after an entry that
+/// is half full: no entry evicts much more, and bulk writes would lose their overlap.
+fn needs_own_evictions(batches: &[WriteBatch], first_count: usize) -> bool {
+    let (first, others) = batches.split_at(first_count);
+    first.iter().map(share_bytes).sum::<usize>() < ENTRY_BYTES_MAX / 2
+        && steps_bytes(others) > SLICE_WRITES_BYTES
 }
 
 /// Adds as many write batches as fit. Cancelled batches are left out.

@@ -61,26 +61,47 @@ fn an_entry_does_not_evict_for_a_write_that_is_too_large_for_it() {
     write_together_while_evicting("APPEND new 1", 300_000);
 }
 
-/// The proposer takes a command and a large write at once. The invariant of slices judges its entries.
+#[test]
+fn an_entry_does_not_evict_for_a_write_that_has_timed_out() {
+    let (mut cluster, leader) = with_held_evictions();
+    let reply = cluster.send_once(leader, &format!("SET large {}", "v".repeat(200_000)));
+    assert_ne!(reply, "OK");
+    finish_evictions(&mut cluster, leader);
+    assert_eq!(cluster.send_once(leader, "EXISTS large"), "0");
+}
+
+/// The proposer takes a command and a large write at once.
 fn write_together_while_evicting(command: &str, value_bytes: usize) {
+    let (mut cluster, leader) = with_held_evictions();
+    let tasks = [command, &format!("SET large {}", "v".repeat(value_bytes))].map(|command| {
+        let connection = cluster.open_connection(leader, Port::AnyKey);
+        let task = cluster.spawn_command(&connection, command);
+        cluster.wait(SECOND / 10);
+        task
+    });
+    finish_evictions(&mut cluster, leader);
+    assert_eq!(tasks.map(|task| cluster.wait_task(&task)), ["1", "OK"]);
+}
+
+/// A cluster and its leader, whose proposer is held before it evicts thousands of small keys.
+fn with_held_evictions() -> (Cluster, usize) {
     let builder = Cluster::builder(3).partitions(1).maxmemory(16 * MIB, Policy::AllKeysLru);
     let mut cluster = builder.build(612);
-    let leader = cluster.leader_of("k");
-    assert_eq!(cluster.send_once(leader, "SELECT 1\nSET k v"), "OK\nOK");
+    assert_eq!(cluster.send_once(1, "SELECT 1\nSET k v"), "OK\nOK");
     cluster.wait_stable();
     let leader = cluster.leader_of("k");
-    let [first, second] = [(); 2].map(|()| cluster.open_connection(leader, Port::AnyKey));
-    assert_eq!(for_keys(&mut cluster, &first, 30_000, set), Vec::<String>::new());
+    let connection = cluster.open_connection(leader, Port::AnyKey);
+    assert_eq!(for_keys(&mut cluster, &connection, 30_000, set), Vec::<String>::new());
     cluster.hold_tasks_at(leader, Failpoint::BeforePropose);
-    assert_eq!(cluster.send_command(&first, "CONFIG SET maxmemory 3mb"), "OK");
+    assert_eq!(cluster.send_command(&connection, "CONFIG SET maxmemory 3mb"), "OK");
     cluster.wait(SECOND / 4);
-    let small = cluster.spawn_command(&first, command);
-    cluster.wait(SECOND / 20);
-    let large = cluster.spawn_command(&second, &format!("SET large {}", "v".repeat(value_bytes)));
-    cluster.wait(SECOND / 10);
-    assert!(used_bytes(&mut cluster, leader) > 3 * MIB + MIB / 2, "too little is left to evict");
+    (cluster, leader)
+}
+
+/// The invariant of slices judges each entry.
+fn finish_evictions(cluster: &mut Cluster, leader: usize) {
+    assert!(used_bytes(cluster, leader) > 3 * MIB + MIB / 2, "too little is left to evict");
     cluster.resume(leader);
-    assert_eq!([small, large].map(|task| cluster.wait_task(&task)), ["1", "OK"]);
     cluster.wait_until("the limit holds", |cluster| used_bytes(cluster, leader) <= 3 * MIB);
 }
 
