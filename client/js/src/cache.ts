@@ -1,0 +1,219 @@
+/** The public interface of a cache. It checks arguments, and converts between keys and names. */
+import { types } from "node:util";
+import { type CachedFunction, type CachedOptions, cacheFunction } from "./cached.js";
+import { throwErrors } from "./connection/resp.js";
+import { InDoubt } from "./errors.js";
+import { type Key, encodeKey, encodeTag } from "./keys.js";
+import { Levels, MISS } from "./levels.js";
+import { Lifetime, type SetOptions } from "./lifetime.js";
+import { Call, type CallContext } from "./loading/call.js";
+import { Flights } from "./loading/flights.js";
+import { type LoadRequest, Source } from "./loading/source.js";
+import { Log } from "./log.js";
+import { RunningWork } from "./running-work.js";
+import { abortable, keepAlive, now } from "./runtime.js";
+import { type CacheOptions, checkOptions, parseSettings } from "./settings.js";
+import type { Stats } from "./stats.js";
+import { Updates } from "./updates.js";
+
+const SET_OPTIONS = ["ttlMs", "softTtlMs", "tags"];
+const LOAD_OPTIONS = [...SET_OPTIONS, "signal"];
+
+export interface LoadOptions extends SetOptions {
+  /** Rejects this call, and no other. */
+  signal?: AbortSignal;
+}
+
+export interface LoaderContext {
+  /** The signal of the call. A loader that ignores it still fills the cache. */
+  signal: AbortSignal;
+}
+
+type Awaitable<T> = T | PromiseLike<T>;
+
+/**
+ * A two-level cache: an optional near cache in this process, and the cluster. Create it once; it connects at its first
+ * use. `undefined` means that there is no value. Each read returns a new copy.
+ */
+export class Cache<Value = unknown> {
+  // Private at run time too, so that logging a cache shows no password.
+  readonly #levels: Levels;
+  readonly #updates: Updates;
+  readonly #context: CallContext;
+  readonly #defaultLifetime: Lifetime;
+
+  constructor(options: CacheOptions) {
+    const levels = new Levels(parseSettings(options), new Log(options.name, options.onWarning));
+    this.#levels = levels;
+    this.#updates = new Updates(levels);
+    this.#context = { levels, flights: new Flights(), source: new Source(levels), running: new RunningWork() };
+    this.#defaultLifetime = new Lifetime(levels.settings, {});
+  }
+
+  /**
+   * Returns the cached value, or loads it once for all processes. Without the cluster, it loads and caches nothing.
+   * Rejects with the error of the loader, the reason of the signal, `WrongServer` or `Overloaded`.
+   */
+  async getOrLoad<Loaded extends Value | undefined>(
+    key: Key,
+    loader: (context: LoaderContext) => Awaitable<Loaded>,
+    options?: LoadOptions,
+  ): Promise<unknown extends Value ? Loaded : Value | Loaded>;
+  async getOrLoad(key: Key, loader: (context: LoaderContext) => unknown, options?: LoadOptions): Promise<unknown> {
+    const name = this.#nameOf(key);
+    const lifetime = this.#checkLoad(loader, options);
+    const near = this.#levels.getNear(name);
+    if (near !== MISS) return near;
+    const loadOne: LoadRequest["loader"] = async (_, signal) => new Map([[name, await loader({ signal })]]);
+    return (await this.#load([name], { loader: loadOne, lifetime, signal: options?.signal, isBatch: false })).get(name);
+  }
+
+  /** Like `getOrLoad`. The loader gets the missing keys, perhaps in several calls. Keys without a value are left out. */
+  async getOrLoadMany<K extends Key>(
+    keys: Iterable<K>,
+    loader: (missing: K[], context: LoaderContext) => Awaitable<ReadonlyMap<Key, Value | undefined>>,
+    options?: LoadOptions,
+  ): Promise<Map<K, Value>> {
+    const named = this.#namesOf(keys);
+    const lifetime = this.#checkLoad(loader, options);
+    const loadMany: LoadRequest["loader"] = async (names, signal) => {
+      const keysByName = new Map(named);
+      const missing = names.map((name) => keysByName.get(name)!);
+      const loaded = await loader(missing, { signal });
+      if (!types.isMap(loaded)) throw new TypeError("the loader of a batch must return a Map from keys to values");
+      return this.#byName(loaded);
+    };
+    const request = { loader: loadMany, lifetime, signal: options?.signal, isBatch: true };
+    return this.#readMany(named, (names) => this.#load(names, request));
+  }
+
+  /** Returns a function that caches its results. The name must be unique within this cache. */
+  cached<Args extends unknown[], Result extends Awaitable<Value | undefined>, This = unknown>(
+    name: string,
+    original: (this: This, ...args: Args) => Result,
+    options: NoInfer<CachedOptions<Args, This>> = {},
+  ): CachedFunction<Args, Awaited<Result>, This> {
+    return cacheFunction(this as Cache, { name, original, options, types: this.#levels.settings.types });
+  }
+
+  /** Reads without loading. Rejects with `NotDone` if the cluster is unavailable. */
+  async get(key: Key): Promise<Value | undefined> {
+    const name = this.#nameOf(key);
+    const near = this.#levels.getNear(name);
+    return (near === MISS ? (await this.#wait(this.#levels.getRemote([name]))).get(name) : near) as Value | undefined;
+  }
+
+  /** Like `get`. Keys without a value are left out. */
+  async getMany<K extends Key>(keys: Iterable<K>): Promise<Map<K, Value>> {
+    return this.#readMany(this.#namesOf(keys), (names) => this.#wait(this.#levels.getRemote(names)));
+  }
+
+  /** Stores a value. If it cannot be cached, this deletes the old one and rejects with a `TypeError`. */
+  set(key: Key, value: Value | undefined, options?: SetOptions): Promise<void> {
+    return this.setMany([[key, value]], options);
+  }
+
+  /** Like `set`. It is not atomic. */
+  async setMany(entries: Iterable<readonly [Key, Value | undefined]>, options?: SetOptions): Promise<void> {
+    const lifetime = this.#lifetimeOf(options, SET_OPTIONS);
+    const values = this.#byName(entries);
+    this.#context.flights.detach(values.keys());
+    await this.#wait(this.#updates.set(values, lifetime));
+  }
+
+  /**
+   * Invalidates a value, and the loads of it that have started. Returns true if there was one.
+   * An invalidation that rejects with `Unavailable` is retried in the background.
+   */
+  async delete(key: Key): Promise<boolean> {
+    return (await this.deleteMany([key])) > 0;
+  }
+
+  /** Like `delete`. Returns the number of values that were deleted. */
+  async deleteMany(keys: Iterable<Key>): Promise<number> {
+    const names = this.#namesOf(keys).map(([name]) => name);
+    this.#context.flights.detach(names);
+    const replies = throwErrors(await this.#wait(this.#updates.invalidate("KEY", names)));
+    return replies.filter((reply) => reply === 1).length;
+  }
+
+  /** Like `delete`, for the values with any of these tags, in all caches of the database. */
+  async invalidateTag(tag: string, ...others: string[]): Promise<void> {
+    throwErrors(await this.#wait(this.#updates.invalidate("TAG", [tag, ...others].map(encodeTag))));
+  }
+
+  /** Like `delete`, for all values of this cache. The cluster checks each key of the database, so prefer tags. */
+  async clear(): Promise<void> {
+    this.#context.flights.detach();
+    throwErrors(await this.#wait(this.#updates.invalidate("PREFIX", [this.#levels.settings.prefix])));
+  }
+
+  stats(): Stats {
+    const { counters, near, invalidations } = this.#levels;
+    return {
+      ...counters,
+      evictions: near?.evictionsCount ?? 0,
+      nearCount: near?.count ?? 0,
+      nearBytes: near?.bytes ?? 0,
+      pendingInvalidations: invalidations.pendingCount,
+    };
+  }
+
+  /**
+   * Waits for running calls and loads, and closes the connection unless other caches use it. Rejects with `InDoubt` if
+   * invalidations are still pending after another attempt; their retries continue. A later call connects again.
+   */
+  async close(): Promise<void> {
+    const { settings, invalidations, client, near } = this.#levels;
+    await keepAlive(this.#context.running.waitUntilIdle(now() + settings.leaseMs + settings.patienceMs));
+    await keepAlive(invalidations.flush());
+    near?.clear();
+    client.close();
+    if (invalidations.pendingCount > 0)
+      throw new InDoubt(`${invalidations.pendingCount} invalidations were not confirmed`);
+  }
+
+  #nameOf(key: unknown): string {
+    return this.#levels.settings.prefix + encodeKey(key);
+  }
+
+  #namesOf<K>(keys: Iterable<K>): [string, K][] {
+    if (typeof keys !== "object" || ArrayBuffer.isView(keys)) throw new TypeError("expected a list of keys");
+    return [...keys].map((key) => [this.#nameOf(key), key]);
+  }
+
+  #byName(entries: Iterable<readonly [unknown, unknown]>): Map<string, unknown> {
+    return new Map(Array.from(new Map(entries), ([key, value]) => [this.#nameOf(key), value]));
+  }
+
+  #lifetimeOf(options: SetOptions | undefined, known: string[]): Lifetime {
+    if (options === undefined) return this.#defaultLifetime;
+    checkOptions(options, known);
+    return new Lifetime(this.#levels.settings, options);
+  }
+
+  /** Runs before the lookup, so that a hit and a miss reject the same calls. */
+  #checkLoad(loader: unknown, options: LoadOptions | undefined): Lifetime {
+    if (typeof loader !== "function") throw new TypeError("the loader must be a function");
+    options?.signal?.throwIfAborted();
+    return this.#lifetimeOf(options, LOAD_OPTIONS);
+  }
+
+  #load(names: string[], request: LoadRequest): Promise<Map<string, unknown>> {
+    return this.#wait(new Call(this.#context, request).run(names), request.signal);
+  }
+
+  /** Returns the values in the order of the keys. */
+  async #readMany<K>(named: [string, K][], readMissing: (names: string[]) => Promise<Map<string, unknown>>) {
+    const values = new Map(named.map(([name]) => [name, this.#levels.getNear(name)]));
+    const missing = [...values.keys()].filter((name) => values.get(name) === MISS);
+    if (missing.length > 0) for (const [name, value] of await readMissing(missing)) values.set(name, value);
+    const found = named.filter(([name]) => values.get(name) !== undefined);
+    return new Map(found.map(([name, key]) => [key, values.get(name) as Value]));
+  }
+
+  #wait<T>(work: Promise<T>, signal?: AbortSignal): Promise<T> {
+    this.#context.running.add(work);
+    return keepAlive(abortable(work, signal));
+  }
+}

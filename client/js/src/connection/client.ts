@@ -1,0 +1,108 @@
+/** Sends the commands of one cache, with retries and a circuit breaker. Errors are returned in place of replies. */
+import { CacheError, InDoubt, NotDone, Refused, Unavailable } from "../errors.js";
+import type { Log } from "../log.js";
+import { now, sleep } from "../runtime.js";
+import type { Request } from "./connection.js";
+import type { Transport } from "./link.js";
+import type { Command, Reply } from "./resp.js";
+
+/** Commands that share a deadline. */
+export const BATCH_COMMANDS_MAX = 500;
+/** The pause between two attempts doubles within this range. */
+const RETRY_MS_MIN = 10;
+const RETRY_MS_MAX = 200;
+/** After this many consecutive failures, one call per pause is sent, until one succeeds. */
+const BREAKER_FAILURES = 5;
+const BREAKER_PAUSE_MS = 1000;
+
+export interface SendOptions extends Pick<Request, "onReply" | "onLateReply"> {
+  timeoutMs: number;
+  /** A command that may have been executed is not sent again. */
+  isAtMostOnce?: boolean;
+  ignoresBreaker?: boolean;
+}
+
+export class Client {
+  private failuresCount = 0;
+  private pausedUntil = 0;
+  private isOpen = false;
+
+  constructor(
+    private readonly transport: Transport,
+    private readonly log: Log,
+  ) {}
+
+  /** Returns a reply or an error for each command. */
+  async send(commands: readonly Command[], options: SendOptions): Promise<Reply[]> {
+    if (commands.length === 0) return [];
+    if (commands.length > BATCH_COMMANDS_MAX) return this.sendInBatches(commands, options);
+    if (!options.ignoresBreaker && !this.passesBreaker()) {
+      const error = new NotDone("not sent: the cluster repeatedly did not respond");
+      return commands.map(() => error);
+    }
+    if (!this.isOpen) this.transport.retain?.();
+    this.isOpen = true;
+    const { timeoutMs, onReply, onLateReply } = options;
+    const request = { commands, deadline: now() + timeoutMs, onReply, onLateReply };
+    const replies = await this.transport.exchange(request);
+    if (this.failuresCount > 0 || replies.some((reply) => reply instanceof CacheError)) {
+      await this.retry(request, replies, options.isAtMostOnce ? NotDone : Unavailable);
+      this.record(replies);
+    }
+    return replies;
+  }
+
+  /** The next command connects again. */
+  close(): void {
+    if (this.isOpen) this.transport.release?.();
+    this.isOpen = false;
+  }
+
+  private async sendInBatches(commands: readonly Command[], options: SendOptions): Promise<Reply[]> {
+    const replies = [];
+    for (let start = 0; start < commands.length; start += BATCH_COMMANDS_MAX) {
+      replies.push(...(await this.send(commands.slice(start, start + BATCH_COMMANDS_MAX), options)));
+    }
+    return replies;
+  }
+
+  /** Replaces the errors of this class in `replies`, until the deadline. */
+  private async retry(request: Request, replies: Reply[], Retried: typeof Unavailable): Promise<void> {
+    for (
+      let pauseMs = RETRY_MS_MIN;
+      now() + pauseMs < request.deadline;
+      pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)
+    ) {
+      const failed = [...replies.keys()].filter((index) => replies[index] instanceof Retried);
+      if (failed.length === 0) return;
+      await sleep(pauseMs);
+      if (!this.isOpen) return;
+      const commands = failed.map((index) => request.commands[index]!);
+      for (const [position, reply] of (await this.transport.exchange({ ...request, commands })).entries()) {
+        const index = failed[position]!;
+        const staysInDoubt = replies[index] instanceof InDoubt && reply instanceof NotDone;
+        if (!staysInDoubt) replies[index] = reply;
+      }
+    }
+  }
+
+  private passesBreaker(): boolean {
+    if (this.failuresCount < BREAKER_FAILURES) return true;
+    if (now() < this.pausedUntil) return false;
+    this.pausedUntil = now() + BREAKER_PAUSE_MS;
+    return true;
+  }
+
+  private record(replies: Reply[]): void {
+    if (!this.isOpen) return;
+    if (replies.every((reply) => reply instanceof Unavailable)) {
+      this.pausedUntil = now() + BREAKER_PAUSE_MS;
+      if (this.failuresCount++ === 0) this.log.warn(`the cluster is unavailable: ${replies[0]?.message}`);
+      return;
+    }
+    if (this.failuresCount > 0) this.log.warn("the cluster is available again");
+    this.failuresCount = 0;
+    const refusal = replies.find((reply) => reply instanceof Refused);
+    if (refusal) this.log.warnOnce(`the cluster refused a command: ${refusal.message}`);
+  }
+}

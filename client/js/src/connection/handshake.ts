@@ -1,0 +1,56 @@
+/** Opens a connection: the login, the database, tracking, and the check that the server can serve a cache. */
+import { CacheError, NotDone, Unavailable, WrongServer } from "../errors.js";
+import { messageOf } from "../log.js";
+import { now } from "../runtime.js";
+import type { Address } from "./address.js";
+import { Connection } from "./connection.js";
+import { type Command, textOf, throwErrors } from "./resp.js";
+
+/** The settings of a connection. */
+export interface Route {
+  addresses: readonly Address[];
+  timeoutMs: number;
+  isTracked: boolean;
+}
+
+export async function connect(address: Address, route: Route): Promise<Connection | NotDone | WrongServer> {
+  let connection;
+  try {
+    connection = new Connection(address, route.timeoutMs);
+    await logIn(connection, address, route);
+    await prepare(connection, address, route);
+    return connection;
+  } catch (error) {
+    connection?.close("the handshake failed");
+    if (error instanceof Unavailable && !connection?.isIncompatible) return new NotDone(error.message);
+    return new WrongServer(`cannot use ${address.label}: ${messageOf(error)}`);
+  }
+}
+
+async function logIn(connection: Connection, { username, password, options }: Address, route: Route): Promise<void> {
+  const words = ["HELLO", "3"];
+  if (username || password) words.push("AUTH", username || "default", password);
+  if (options.client_name) words.push("SETNAME", options.client_name);
+  const commands = [words.map((word) => Buffer.from(word))];
+  const [hello] = throwErrors(await connection.exchange({ commands, deadline: now() + route.timeoutMs }));
+  const fields = Array.isArray(hello) ? hello.map(textOf) : [];
+  if (fields[fields.indexOf("mode") + 1] === "cluster") {
+    throw new Error(
+      "it is a cluster port; the any-key port is 1000 higher by default, or 1000 lower with --standalone",
+    );
+  }
+}
+
+async function prepare(connection: Connection, address: Address, route: Route): Promise<void> {
+  const commands: Command[] = [["CLIENT", "SETINFO", "LIB-NAME", "scatterhoard-js"]];
+  if (address.database) commands.push(["SELECT", address.database]);
+  if (route.isTracked) commands.push(["CLIENT", "TRACKING", "ON"]);
+  commands.push(["HOARD.PROBE"]);
+  // A user needs no permission for the first command.
+  const [, ...replies] = await connection.exchange({ commands, deadline: now() + route.timeoutMs });
+  const probe = replies.at(-1);
+  if (probe instanceof CacheError && probe.message.includes("unknown command")) {
+    throw new Error("it is not a Scatterhoard node: it lacks HOARD.PROBE, like Redis, Valkey and ports for Sentinel");
+  }
+  throwErrors(replies);
+}

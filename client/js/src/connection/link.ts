@@ -1,0 +1,81 @@
+/**
+ * The connections that all caches of a process share if their routes are equal.
+ *
+ * A node closes a connection that sends a value above `--max-value`. So large commands use a second connection, one
+ * at a time, where they cannot fail the commands of other callers.
+ */
+import { NotDone, Refused, Unavailable } from "../errors.js";
+import { Tracking } from "../near/tracking.js";
+import { now, shared } from "../runtime.js";
+import { Channel } from "./channel.js";
+import type { Request } from "./connection.js";
+import type { Route } from "./handshake.js";
+import type { Command, Reply } from "./resp.js";
+
+const SHARED_VALUE_BYTES_MAX = 64 << 10;
+
+/** Executes commands, in a cluster or in `memory://`. */
+export interface Transport {
+  /** Present if near caches can be used. */
+  readonly tracking?: Tracking;
+  /** Returns a reply or an error for each command, after one attempt. */
+  exchange(request: Request): Promise<Reply[]>;
+  retain?(): void;
+  /** The last user closes the connections. */
+  release?(): void;
+}
+
+export class Link implements Transport {
+  readonly tracking?: Tracking;
+  private readonly main: Channel;
+  private readonly large: Channel;
+  private lastLargeReply: Promise<Reply> = Promise.resolve(null);
+  private usersCount = 0;
+
+  private constructor(route: Route) {
+    if (route.isTracked) this.tracking = new Tracking((request) => this.main.exchange(request));
+    this.main = new Channel(route, this.tracking);
+    this.large = new Channel({ ...route, isTracked: false });
+  }
+
+  static of(route: Route): Link {
+    const links = shared("links", () => new Map<string, Link>());
+    const key = JSON.stringify(route);
+    const link = links.get(key) ?? new Link(route);
+    links.set(key, link);
+    return link;
+  }
+
+  exchange(request: Request): Promise<Reply[]> {
+    if (!request.commands.some(isLarge)) return this.main.exchange(request);
+    const replies = request.commands.map(async (command) => {
+      const single = { ...request, commands: [command] };
+      if (!isLarge(command)) return (await this.main.exchange(single))[0] as Reply;
+      return (this.lastLargeReply = this.lastLargeReply.then((previous) => this.exchangeLarge(single, previous)));
+    });
+    return Promise.all(replies);
+  }
+
+  retain(): void {
+    this.usersCount++;
+  }
+
+  release(): void {
+    if (--this.usersCount > 0) return;
+    this.main.close();
+    this.large.close();
+  }
+
+  private async exchangeLarge(request: Request, previous: Reply): Promise<Reply> {
+    if (previous instanceof Unavailable && now() >= request.deadline) return new NotDone(previous.message);
+    const [reply = null] = await this.large.exchange(request);
+    if (reply instanceof Refused) this.large.close();
+    // The old value may still be on its way, in a reply on the other connection.
+    this.tracking?.distrust();
+    return reply;
+  }
+}
+
+function isLarge(command: Command): boolean {
+  return command.some((argument) => typeof argument === "object" && argument.length > SHARED_VALUE_BYTES_MAX);
+}

@@ -1,0 +1,108 @@
+/** A store for Keyv 5 and 6, and so for cache-manager and NestJS. Each namespace has a tag, which `clear` uses. */
+import { EventEmitter } from "node:events";
+import { Cache } from "./cache.js";
+import { Unavailable } from "./errors.js";
+import type { Key } from "./keys.js";
+import type { CacheOptions } from "./settings.js";
+
+// eslint-disable-next-line @typescript-eslint/no-explicit-any -- No other type fits the declarations of both releases.
+type ByRelease = any;
+
+export type KeyvScatterhoardOptions = Pick<
+  CacheOptions,
+  | "urls"
+  | "name"
+  | "ttlMs"
+  | "nearBytes"
+  | "maxStalenessMs"
+  | "timeoutMs"
+  | "pendingInvalidationsMax"
+  | "types"
+  | "onWarning"
+>;
+
+export class KeyvScatterhoard extends EventEmitter {
+  /** Set by Keyv. */
+  namespace: string | undefined;
+  /** Required by Keyv 5. */
+  readonly opts = {};
+  #isKeyv6 = false;
+  readonly #cache: Cache;
+  readonly #name: string;
+
+  /** As in other stores, values do not expire by default. */
+  constructor(options: KeyvScatterhoardOptions) {
+    super();
+    this.#cache = new Cache({ ...options, ttlMs: options.ttlMs ?? Infinity, jitter: 0 });
+    this.#name = options.name;
+  }
+
+  /** Only Keyv 6 reads this. It then passes Unix times for durations, and expects a list from `deleteMany`. */
+  get capabilities(): ByRelease {
+    this.#isKeyv6 = true;
+    return { expires: true };
+  }
+
+  async get<Value>(key: string): Promise<Value | undefined> {
+    return (await this.#cache.get(this.#keyOf(key))) as Value | undefined;
+  }
+
+  async getMany<Value>(keys: string[]): Promise<(Value | undefined)[]> {
+    const ownKeys = keys.map((key) => this.#keyOf(key));
+    const values = await this.#cache.getMany(ownKeys);
+    return ownKeys.map((key) => values.get(key) as Value | undefined);
+  }
+
+  async has(key: string): Promise<boolean> {
+    return (await this.get(key)) !== undefined;
+  }
+
+  async hasMany(keys: string[]): Promise<boolean[]> {
+    return (await this.getMany(keys)).map((value) => value !== undefined);
+  }
+
+  async set(key: string, value: unknown, ttlOrDeadline?: number): Promise<boolean> {
+    try {
+      await this.#cache.set(this.#keyOf(key), value, { ttlMs: this.#ttlOf(ttlOrDeadline), tags: [this.#tag()] });
+      return true;
+    } catch (error) {
+      // Keyv hides errors by default, so the old value would return after the outage. A failed delete is retried.
+      if (error instanceof Unavailable) this.delete(key).catch(() => undefined);
+      throw error;
+    }
+  }
+
+  async setMany(entries: { key: string; value: unknown; ttl?: number; expires?: number }[]): Promise<ByRelease> {
+    return Promise.all(entries.map(({ key, value, ttl, expires }) => this.set(key, value, expires ?? ttl)));
+  }
+
+  async delete(key: string): Promise<boolean> {
+    return this.#cache.delete(this.#keyOf(key));
+  }
+
+  async deleteMany(keys: string[]): Promise<ByRelease> {
+    const results = await Promise.all(keys.map((key) => this.delete(key)));
+    return this.#isKeyv6 ? results : results.includes(true);
+  }
+
+  async clear(): Promise<void> {
+    await this.#cache.invalidateTag(this.#tag());
+  }
+
+  async disconnect(): Promise<void> {
+    await this.#cache.close();
+  }
+
+  #ttlOf(time: number | undefined): number | undefined {
+    if (typeof time !== "number") return undefined;
+    return Math.max(0, this.#isKeyv6 ? time - Date.now() : time);
+  }
+
+  #keyOf(key: string): Key {
+    return [this.namespace ?? "", key];
+  }
+
+  #tag(): string {
+    return `keyv:${this.#name}:${this.namespace ?? ""}`;
+  }
+}

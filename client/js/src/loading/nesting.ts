@@ -1,0 +1,32 @@
+/** Detects calls inside a loader. The load that such a call would wait for may itself be waiting for that loader. */
+import { AsyncLocalStorage } from "node:async_hooks";
+import { shared } from "../runtime.js";
+
+export interface OuterLoad {
+  /** See `databaseOf`. */
+  database: string;
+  names: ReadonlySet<string>;
+  /** Nested loads share its permit. Otherwise they could wait for each other. */
+  isDegraded: boolean;
+}
+
+const { storage, running } = shared("nesting", () => ({
+  storage: new AsyncLocalStorage<OuterLoad[]>(),
+  running: new Set<OuterLoad>(),
+}));
+
+/** Returns the loads that have led to the current code. Work that a loader has started may outlive it. */
+export function outerLoads(): OuterLoad[] {
+  return storage.getStore()?.filter((load) => running.has(load)) ?? [];
+}
+
+export async function runAsLoad<T>(load: OuterLoad, loader: () => Promise<T>): Promise<T> {
+  running.add(load);
+  try {
+    return await storage.run([...outerLoads(), load], loader);
+  } finally {
+    running.delete(load);
+    // In Node.js 22, an enabled storage slows down each promise of the process.
+    if (running.size === 0) storage.disable();
+  }
+}

@@ -1,0 +1,106 @@
+/** Runs the loaders of a cache, limits them during outages, and encodes their results. */
+import { databaseOf } from "../connection/address.js";
+import { Overloaded } from "../errors.js";
+import { type Levels, STALE_MS } from "../levels.js";
+import type { Lifetime, Stored } from "../lifetime.js";
+import { messageOf } from "../log.js";
+import { now, startTimer } from "../runtime.js";
+import { encode } from "../values/format.js";
+import type { Leases } from "./leases.js";
+import { outerLoads, runAsLoad } from "./nesting.js";
+import { Semaphore } from "./semaphore.js";
+
+/** Loads of a key inside its own loader. An asynchronous recursion would not overflow the stack. */
+const RECURSIONS_MAX = 32;
+/** Further values after their soft deadline are reloaded by later reads. */
+const BACKGROUND_RELOADS_MAX = 16;
+
+export interface LoadRequest {
+  /** A name that the result lacks has no value. */
+  loader: (names: string[], signal: AbortSignal) => Promise<Map<string, unknown>>;
+  lifetime: Lifetime;
+  signal: AbortSignal | undefined;
+  isBatch: boolean;
+}
+
+export class Source {
+  private readonly backgroundReloads = new Semaphore(BACKGROUND_RELOADS_MAX);
+  private readonly degradedLoads: Semaphore;
+  private readonly database: string;
+
+  constructor(private readonly levels: Levels) {
+    this.degradedLoads = new Semaphore(levels.settings.degradedLoadsMax);
+    this.database = levels.settings.addresses.map(databaseOf).sort().join();
+  }
+
+  /** Returns true if a loader of this name has led to the current code. */
+  isRecursive(name: string): boolean {
+    const { length } = outerLoads().filter((load) => load.database === this.database && load.names.has(name));
+    if (length > RECURSIONS_MAX) throw new RangeError("a loader keeps asking for its own key");
+    return length > 0;
+  }
+
+  async load(request: LoadRequest, names: string[], { isDegraded = false } = {}): Promise<Map<string, unknown>> {
+    const { counters } = this.levels;
+    request.signal?.throwIfAborted();
+    counters.loads++;
+    if (isDegraded) counters.degradedLoads++;
+    try {
+      const load = { database: this.database, names: new Set(names), isDegraded };
+      const values = await runAsLoad(load, () => request.loader(names, request.signal ?? new AbortController().signal));
+      return new Map(names.map((name) => [name, values.get(name)]));
+    } catch (error) {
+      counters.loadFailures++;
+      throw error;
+    }
+  }
+
+  /** Stores and returns new values. Returns none if the loader fails. */
+  async reload(request: LoadRequest, leases: Leases): Promise<Map<string, unknown>> {
+    try {
+      const values = await this.load(request, leases.names);
+      await leases.fill(this.encode(values));
+      return values;
+    } catch (error) {
+      const isAborted = request.signal?.aborted;
+      if (!isAborted) this.levels.log.warnOnce(`a reload failed, so the old value is served: ${messageOf(error)}`);
+      // Meanwhile the leases keep all processes from calling a failing source again.
+      startTimer(isAborted ? 0 : STALE_MS, () => void leases.release());
+      return new Map();
+    }
+  }
+
+  async reloadInBackground(request: LoadRequest, leases: Leases): Promise<void> {
+    if (!this.backgroundReloads.tryAcquire()) return leases.release();
+    // The signal of a request often aborts when its response is complete.
+    await this.reload({ ...request, signal: undefined }, leases);
+    this.backgroundReloads.release();
+  }
+
+  /** Runs a degraded load when it is its turn, so that an outage of the cluster does not overload the source. */
+  async withPermit<T>(load: () => Promise<T>): Promise<T> {
+    if (outerLoads().some((outer) => outer.isDegraded)) return load();
+    const { leaseMs, degradedLoadsMax } = this.levels.settings;
+    if (!(await this.degradedLoads.acquire(now() + leaseMs))) {
+      throw new Overloaded(`the cluster is unavailable, and ${degradedLoadsMax} other loaders are running`);
+    }
+    try {
+      return await load();
+    } finally {
+      this.degradedLoads.release();
+    }
+  }
+
+  /** Leaves out the values that cannot be cached. */
+  encode(values: Map<string, unknown>): Map<string, Stored> {
+    const encoded = new Map<string, Stored>();
+    for (const [name, value] of values) {
+      try {
+        encoded.set(name, value === undefined ? null : encode(value, this.levels.settings.types));
+      } catch (error) {
+        this.levels.log.warnOnce(`a value is not cached: ${messageOf(error)}`);
+      }
+    }
+    return encoded;
+  }
+}

@@ -1,0 +1,38 @@
+/** Warnings about problems that no call reports. */
+import { inspect, types } from "node:util";
+
+/** Bounds the memory and the output of `warnOnce`. */
+const MESSAGES_COUNT_MAX = 256;
+
+export class Log {
+  private readonly reported = new Set<string>();
+
+  constructor(
+    private readonly cacheName: string,
+    private readonly onWarning: (message: string) => void = emitWarning,
+  ) {}
+
+  warn(message: string): void {
+    const text = `cache ${this.cacheName}: ${message}`;
+    try {
+      this.onWarning(text);
+    } catch {
+      // A broken logger must not fail a call or a shared connection.
+      emitWarning(text);
+    }
+  }
+
+  warnOnce(message: string): void {
+    if (this.reported.has(message) || this.reported.size >= MESSAGES_COUNT_MAX) return;
+    this.reported.add(message);
+    this.warn(message);
+  }
+}
+
+function emitWarning(message: string): void {
+  process.emitWarning(message, "ScatterhoardWarning");
+}
+
+export function messageOf(error: unknown): string {
+  return types.isNativeError(error) ? error.message : inspect(error, { depth: 0 });
+}

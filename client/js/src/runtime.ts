@@ -1,0 +1,73 @@
+/**
+ * The clock, timers and process-wide state. They work under fake timers, and retain no request of the application.
+ *
+ * No timer or socket of this package keeps the process alive. Only `keepAlive` does, while a caller waits.
+ */
+import { AsyncResource } from "node:async_hooks";
+import timers from "node:timers";
+
+const VERSION = "0.1.4";
+/** Node.js fires a longer timer at once. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
+/** Returns one value for all copies of this release in a process: ESM, CommonJS, and those in bundles. */
+export function shared<T>(name: string, create: () => T): T {
+  const registry = globalThis as Record<symbol, T | undefined>;
+  return (registry[Symbol.for(`scatterhoard@${VERSION}/${name}`)] ??= create());
+}
+
+const realTimers = shared("timers", () => ({ start: timers.setTimeout, repeat: timers.setInterval }));
+const contextOfImport = shared("context", () => new AsyncResource("scatterhoard"));
+
+/** Returns monotonic milliseconds. Test frameworks freeze `performance` and `hrtime`, but not this clock. */
+export function now(): number {
+  return process.uptime() * 1000;
+}
+
+/** Runs a function outside the `AsyncLocalStorage` of its caller. */
+export function detached<T>(work: () => T): T {
+  return contextOfImport.runInAsyncScope(work);
+}
+
+export function startTimer(delayMs: number, onEnd: () => void): NodeJS.Timeout {
+  return detached(() => realTimers.start(onEnd, Math.min(Math.max(Math.ceil(delayMs), 1), TIMER_MS_MAX)).unref());
+}
+
+export function sleep(delayMs: number): Promise<void> {
+  return new Promise((resolve) => startTimer(delayMs, resolve));
+}
+
+/** Returns the result of the promise, or `undefined` at the deadline. */
+export function within<T>(promise: Promise<T>, deadline: number): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const timer = startTimer(deadline - now(), () => resolve(undefined));
+    void promise.then(resolve, reject).then(() => timer.close());
+  });
+}
+
+let waitingCount = 0;
+let keepAliveTimer: NodeJS.Timeout | undefined;
+
+/** Keeps the process running until the promise settles. */
+export async function keepAlive<T>(promise: Promise<T>): Promise<T> {
+  keepAliveTimer ??= detached(() => realTimers.repeat(() => undefined, TIMER_MS_MAX));
+  if (waitingCount++ === 0) keepAliveTimer.ref();
+  try {
+    return await promise;
+  } finally {
+    if (--waitingCount === 0) keepAliveTimer.unref();
+  }
+}
+
+/** Rejects as soon as the signal aborts. The work continues, and its error is then ignored. */
+export function abortable<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (!signal) return work;
+  return new Promise((resolve, reject) => {
+    // A derived signal, because Node.js warns if many calls listen to the same one.
+    const own = AbortSignal.any([signal]);
+    const abort = () => reject(signal.reason as Error);
+    if (own.aborted) abort();
+    own.addEventListener("abort", abort);
+    void work.then(resolve, reject).then(() => own.removeEventListener("abort", abort));
+  });
+}

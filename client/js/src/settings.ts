@@ -1,0 +1,111 @@
+/** The options of a cache, with their defaults and checks. */
+import { inspect } from "node:util";
+import zlib from "node:zlib";
+import { type Address, parseAddresses } from "./connection/address.js";
+import { encodeText } from "./keys.js";
+import type { CustomType, CustomTypes } from "./values/types.js";
+
+export interface CacheOptions {
+  /** The any-key ports of one or more nodes, as in `redis://host:6379/1`, or `memory://`. */
+  urls: string | readonly string[];
+  /** The prefix of all keys, without `:`. */
+  name: string;
+  /** Time to live of a value. `Infinity` never expires, and 0 stores nothing. Default: ten minutes. */
+  ttlMs?: number;
+  /** Age from which one caller reloads a value, while the others get the old one. Default: none. */
+  softTtlMs?: number;
+  /** The caller that reloads gets the old value too, so its loader outlives the call. Default: false. */
+  backgroundReload?: boolean;
+  /** Time to live of the result `undefined`; `ttlMs` also limits it. Default: one minute. */
+  notFoundTtlMs?: number;
+  /** Each time to live is randomly shorter by up to this fraction. Default: 0.1. */
+  jitter?: number;
+  /** Memory of the near cache. Default: 0, no near cache. */
+  nearBytes?: number;
+  /** Maximum lag of the near cache. Default: 200. */
+  maxStalenessMs?: number;
+  /** Time for which others wait for a loader. Then the next caller loads too. Default: 12,000. */
+  leaseMs?: number;
+  /** Time after which a loader runs without the cluster. Other calls fail after five times as long. Default: 1,000. */
+  timeoutMs?: number;
+  /** Number of loaders that may run at once without the cluster. Default: 16. */
+  degradedLoadsMax?: number;
+  /** Number of unconfirmed invalidations that are retried. Further ones clear the cache. Default: 65,536. */
+  pendingInvalidationsMax?: number;
+  /** Classes that values may contain. The names are stored, so all readers need the same ones. */
+  types?: Record<string, CustomType>;
+  /** Default: `process.emitWarning`. */
+  onWarning?: (message: string) => void;
+}
+
+const NUMBERS = {
+  ttlMs: { default: 600_000, min: 0, max: Infinity },
+  softTtlMs: { default: Infinity, min: 0, max: Infinity },
+  notFoundTtlMs: { default: 60_000, min: 0, max: Infinity },
+  jitter: { default: 0.1, min: 0, max: 1 },
+  nearBytes: { default: 0, min: 0, max: Number.MAX_SAFE_INTEGER },
+  maxStalenessMs: { default: 200, min: 4, max: Number.MAX_SAFE_INTEGER },
+  // The maximum is that of the server.
+  leaseMs: { default: 12_000, min: 1, max: 600_000 },
+  timeoutMs: { default: 1000, min: 1, max: Number.MAX_SAFE_INTEGER },
+  degradedLoadsMax: { default: 16, min: 1, max: Infinity },
+  pendingInvalidationsMax: { default: 1 << 16, min: 0, max: Infinity },
+};
+type NumberOption = keyof typeof NUMBERS;
+
+/** Calls that cannot fall back to a loader wait for this many timeouts. */
+const PATIENT_TIMEOUTS = 5;
+
+export interface Settings extends Record<NumberOption, number> {
+  addresses: Address[];
+  prefix: string;
+  patienceMs: number;
+  backgroundReload: boolean;
+  types: CustomTypes;
+}
+
+export function parseSettings(options: CacheOptions): Settings {
+  if (!("zstdCompressSync" in zlib)) throw new Error("scatterhoard needs Node.js 22.15 or later, for zstd");
+  checkOptions(options, ["urls", "name", "backgroundReload", "types", "onWarning", ...Object.keys(NUMBERS)]);
+  const { name, backgroundReload = false } = options;
+  if (typeof name !== "string" || !/^[^:]+$/.test(name)) throw new TypeError("a cache needs a `name` without ':'");
+  if (typeof backgroundReload !== "boolean") throw new TypeError("backgroundReload must be true or false");
+  const numbers = {} as Record<NumberOption, number>;
+  for (const option of Object.keys(NUMBERS) as NumberOption[]) {
+    numbers[option] = checkNumber(option, options[option] ?? NUMBERS[option].default);
+  }
+  return {
+    ...numbers,
+    addresses: parseAddresses(options.urls),
+    prefix: `${encodeText(name)}:`,
+    patienceMs: PATIENT_TIMEOUTS * numbers.timeoutMs,
+    backgroundReload,
+    types: parseTypes(options.types ?? {}),
+  };
+}
+
+/** Rejects habits from other caches, such as `ttl` or a plain number, which would silently get the default. */
+export function checkOptions(options: unknown, known: readonly string[]): void {
+  if (typeof options !== "object" || options === null) {
+    throw new TypeError(`the options must be an object with any of ${known.join(", ")}`);
+  }
+  for (const option of Object.keys(options)) {
+    if (!known.includes(option)) throw new TypeError(`unknown option ${option}; there are ${known.join(", ")}`);
+  }
+}
+
+export function checkNumber(option: NumberOption, value: unknown): number {
+  const { min, max } = NUMBERS[option];
+  if (typeof value !== "number") throw new TypeError(`${option} must be a number, not ${inspect(value)}`);
+  if (!(min <= value && value <= max)) throw new RangeError(`${option} must be from ${min} to ${max}, not ${value}`);
+  return value;
+}
+
+function parseTypes(types: Record<string, CustomType>): CustomTypes {
+  for (const [name, type] of Object.entries(types)) {
+    if (typeof type.is !== "function" || typeof type.encode !== "function" || typeof type.decode !== "function") {
+      throw new TypeError(`types.${name} needs the functions is, encode and decode`);
+    }
+  }
+  return new Map(Object.entries(types));
+}

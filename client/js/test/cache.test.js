@@ -1,0 +1,174 @@
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { after, describe, test } from "node:test";
+import * as fc from "fast-check";
+import { NEAR, never, open } from "./support/caches.js";
+import { Node, until } from "./support/servers.js";
+import { Money, TYPES, anyValue, show } from "./support/values.js";
+
+const node = await new Node(0).ready();
+after(() => node.kill());
+
+for (const url of [node.url, `${node.url}/1`, "memory://"]) {
+  describe(url, () => {
+    test("a cached function behaves like the plain one under any calls and invalidations", async () => {
+      const action = fc.constantFrom("call", "call", "call", "invalidate", "tag", "clear");
+      const steps = fc.array(fc.tuple(action, fc.nat(2)), { minLength: 10 });
+      const argumentLists = fc.array(fc.array(anyValue, { maxLength: 2 }), { minLength: 3, maxLength: 3 });
+      const property = fc.asyncProperty(argumentLists, steps, async (lists, steps) => {
+        const cache = open(url, NEAR);
+        const versions = new Map();
+        const plain = (...args) => ({ args, version: versions.get(show(args)) });
+        const cached = cache.cached("plain", plain, { tags: ["all"] });
+        for (const [version, [action, index]] of steps.entries()) {
+          const args = lists[index];
+          if (action !== "call") versions.set(show(args), version);
+          if (action === "invalidate") await cached.invalidate(...args);
+          if (action === "tag") await cache.invalidateTag("all");
+          if (action === "clear") await cache.clear();
+          for (let count = 0; count < 3; count++) assert.equal(show(await cached(...args)), show(plain(...args)));
+        }
+        assert.ok(cache.stats().loads <= steps.length);
+      });
+      await fc.assert(property, { numRuns: 10 });
+    });
+
+    test("falsy results are cached, and counted", async () => {
+      const cache = open(url);
+      for (const [key, value] of [0, "", false, null, undefined].entries()) {
+        assert.equal(await cache.getOrLoad(key, () => value), value);
+        assert.equal(await cache.getOrLoad(key, never), value);
+      }
+      assert.partialDeepStrictEqual(cache.stats(), { misses: 5, loads: 5, clusterHits: 5 });
+    });
+
+    test("a batch loads only missing keys, and matches 17 with its text", async () => {
+      const cache = open(url);
+      await cache.set("ü", "stored");
+      const values = await cache.getOrLoadMany(["17", "ü", "17", "none"], (missing) => {
+        assert.deepEqual(missing, ["17", "none"]);
+        return new Map([[17, "loaded"]]);
+      });
+      assert.deepEqual(Object.fromEntries(values), { 17: "loaded", ü: "stored" });
+      assert.deepEqual(await cache.getOrLoadMany([17, "none"], never), new Map([[17, "loaded"]]));
+    });
+
+    test("many keys are written, read and deleted", async () => {
+      const cache = open(url);
+      const values = new Map(Array.from({ length: 1100 }, (_, key) => [key, key]));
+      await cache.setMany(values);
+      assert.deepEqual(await cache.getMany([-1, ...values.keys()]), values);
+      assert.equal(await cache.deleteMany([-1, ...values.keys()]), values.size);
+    });
+
+    test("ttlMs ends values and the result undefined, and may be any duration", async () => {
+      const cache = open(url, { ...NEAR, notFoundTtlMs: Infinity });
+      for (const [key, value] of ["old", undefined].entries()) {
+        await cache.set(key, value, { ttlMs: 30.5 });
+        await until(async () => (await cache.getOrLoad(key, () => "new")) === "new");
+      }
+      for (const ttlMs of [Infinity, Number.MAX_VALUE, 1e14]) {
+        await cache.set(1, ttlMs, { ttlMs });
+        assert.equal(await cache.get(1), ttlMs);
+      }
+      await cache.set(1, "gone", { ttlMs: 0 });
+      for (const value of ["a", "b"]) assert.equal(await cache.getOrLoad(1, () => value, { ttlMs: 0 }), value);
+    });
+
+    test("an unknown class is returned uncached with one warning, and set deletes the old value", async () => {
+      const cache = open(url);
+      await cache.set(1, "old");
+      await assert.rejects(cache.set(1, new Money(1)), /TypeError.*Money/);
+      const values = [1, 2, 3].map((it) => new Money(it));
+      assert.deepEqual(await Promise.all(values.map((it) => cache.getOrLoad(1, () => it))), values);
+      assert.equal(cache.warnings.length, 1);
+    });
+
+    test("a value of a type that the reader lacks or rejects is loaded again", async () => {
+      const writer = open(url, { types: TYPES });
+      for (const types of [{}, { money: { ...TYPES.money, decode: never } }]) {
+        await writer.set(1, new Money(1));
+        assert.deepEqual(await writer.get(1), new Money(1));
+        assert.equal(await writer.twin({ ...NEAR, types }).getOrLoad(1, () => "new"), "new");
+        assert.equal(await writer.get(1), "new");
+      }
+    });
+
+    test("a set that is not awaited does not undo a later call", async () => {
+      const cache = open(url);
+      for (const remove of [() => cache.delete(1), () => cache.invalidateTag("t"), () => cache.set(1, undefined)]) {
+        await Promise.all([cache.set(1, randomBytes(1 << 20), { tags: ["t"] }), remove()]);
+        assert.equal((await cache.get(1))?.length, undefined);
+      }
+    });
+  });
+}
+
+test("arguments that differ in type or order have their own results", async () => {
+  const cached = open("memory://").cached("show", (...args) => show(args));
+  const values = [
+    1,
+    "1",
+    1n,
+    0,
+    -0,
+    null,
+    undefined,
+    "1,1",
+    [1],
+    new Set([1]),
+    { a: 1, b: 2 },
+    { b: 2, a: 1 },
+    new Date(1),
+    "\ud800",
+    "\ud801",
+  ];
+  for (const args of [[], [1, 1], ...values.map((it) => [it])]) assert.equal(await cached(...args), show(args));
+});
+
+test("a change of an argument after the call does not reach the function", async () => {
+  const query = { page: 1 };
+  const result = open("memory://").cached("page", ({ page }) => page)(query);
+  query.page = 2;
+  assert.equal(await result, 1);
+});
+
+test("a method needs a key, and its object for an invalidation", async () => {
+  const cache = open("memory://");
+  function tenant() {
+    return [this.id];
+  }
+  const shop = { id: 1, unkeyed: cache.cached("a", tenant), keyed: cache.cached("b", tenant, { key: tenant }) };
+  await assert.rejects(shop.unkeyed(), TypeError);
+  assert.deepEqual([await shop.keyed(), await shop.keyed.call({ id: 2 })], [[1], [2]]);
+  await assert.rejects(shop.keyed.invalidate(), TypeError);
+  assert.equal(await shop.keyed.invalidate.call(shop), true);
+});
+
+test("a key that is too long is loaded each time", async () => {
+  const cache = open(node.url);
+  for (const value of [1, 2]) assert.equal(await cache.getOrLoad("k".repeat(1 << 19), () => value), value);
+  assert.match(cache.warnings.join(), /not cached/);
+});
+
+test("invalid arguments and settings are named", async () => {
+  const cache = open("memory://");
+  for (const key of [undefined, null, {}, 1.5, 2 ** 53, "\ud800", [undefined]])
+    await assert.rejects(cache.get(key), /a key/);
+  await assert.rejects(cache.deleteMany("ab"), /list of keys/);
+  await assert.rejects(cache.set(1, 1, 5000), /must be an object/);
+  await assert.rejects(cache.set(1, 1, { ttl: 5 }), /unknown option ttl/);
+  await assert.rejects(cache.set(1, 1, { ttlMs: NaN }), RangeError);
+  await assert.rejects(cache.set(1, 1, { tags: "users" }), /array/);
+  await assert.rejects(
+    cache.getOrLoadMany([1], () => [{ id: 1 }]),
+    /must return a Map/,
+  );
+  await assert.rejects(cache.cached("f", never)(new Money(1)), /option `key`/);
+  await assert.rejects(cache.cached("f", never, { key: () => {} })(), /returned undefined/);
+  assert.throws(() => cache.cached(never), /needs a name/);
+  assert.throws(() => open("memory://", { name: "a:b" }), /name/);
+  assert.throws(() => open(undefined), /`urls`/);
+  assert.throws(() => open([node.url, `${node.url}/1`]), /same database/);
+  assert.throws(() => open(`${node.url}?ssl_ca_certs=a`), /rediss/);
+});

@@ -1,0 +1,175 @@
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { after, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import { never, open, run, scriptWith, startLoad } from "./support/caches.js";
+import { Node, until } from "./support/servers.js";
+
+const node = await new Node(0).ready();
+after(() => node.kill());
+
+const TAGGED = { tags: ["tag"] };
+const INVALIDATIONS = [(it) => it.delete(1), (it) => it.invalidateTag("tag"), (it) => it.clear()];
+
+/** Stores a value under the key 1, and waits for its soft deadline. */
+async function setStale(cache) {
+  await cache.set(1, "old", { softTtlMs: 1 });
+  await sleep(20);
+}
+
+for (const url of [node.url, "memory://"]) {
+  describe(url, () => {
+    test("concurrent callers share one load, and each gets its own copy", async () => {
+      const cache = open(url);
+      const load = await startLoad(cache, 1);
+      const others = [cache, cache, cache.twin()].map((it) => it.getOrLoad(1, never));
+      load.resolve([1]);
+      assert.deepEqual([...new Set(await Promise.all([load.result, ...others]))], [[1], [1], [1], [1]]);
+    });
+
+    test("a load before an invalidation reaches neither the cache nor a later caller", async () => {
+      for (const invalidate of INVALIDATIONS) {
+        const cache = open(url);
+        const load = await startLoad(cache, 1, TAGGED);
+        await invalidate(cache.twin());
+        const later = cache.getOrLoad(1, () => "new");
+        load.resolve("old");
+        assert.deepEqual([await load.result, await later, await cache.get(1)], ["old", "new", "new"]);
+      }
+    });
+
+    test("an error of a loader reaches its followers unchanged, and is not cached", async () => {
+      const cache = open(url);
+      const load = await startLoad(cache, 1);
+      const results = Promise.allSettled([load.result, cache.getOrLoad(1, never)]);
+      const error = new Error("the source failed");
+      load.reject(error);
+      for (const { reason } of await results) assert.equal(reason, error);
+      assert.equal(await cache.getOrLoad(1, () => "new"), "new");
+    });
+
+    test("after an abort, a follower loads in its own context", async () => {
+      const cache = open(url);
+      const request = new AsyncLocalStorage();
+      const controller = new AbortController();
+      const load = await request.run("first", () => startLoad(cache, 1, { signal: controller.signal }));
+      load.signal.onabort = () => load.reject(new Error("the query was cancelled"));
+      const follower = request.run("second", () => cache.getOrLoad(1, () => request.getStore()));
+      controller.abort("gone");
+      await assert.rejects(load.result, (reason) => reason === "gone");
+      assert.equal(await follower, "second");
+    });
+
+    test("a loader that outlasts its caller fills the cache, and close waits for it", async () => {
+      const cache = open(url);
+      const controller = new AbortController();
+      const load = await startLoad(cache, 1, { signal: controller.signal });
+      controller.abort();
+      await assert.rejects(load.result, { name: "AbortError" });
+      load.resolve(sleep(20, "slow"));
+      await cache.close();
+      assert.equal(await cache.get(1), "slow");
+    });
+
+    test("an abort during the lookup releases the lease", async () => {
+      const cache = open(url);
+      const controller = new AbortController();
+      const result = cache.getOrLoad(1, never, { signal: controller.signal });
+      controller.abort();
+      await assert.rejects(result, { name: "AbortError" });
+      assert.equal(await cache.twin().getOrLoad(1, () => "new"), "new");
+    });
+
+    test("a failed batch rejects only its caller", async () => {
+      const cache = open(url);
+      const batch = cache.getOrLoadMany([1, "bad"], () => Promise.reject(new Error("bad id")));
+      const single = cache.getOrLoad(1, () => "good");
+      await assert.rejects(batch, /bad id/);
+      assert.equal(await single, "good");
+    });
+
+    test("loaders that need each other or their own key do not deadlock", async () => {
+      const cache = open(url);
+      const nested = (outer, inner) => cache.getOrLoad(outer, () => cache.getOrLoad(inner, () => "x"));
+      assert.deepEqual(await Promise.all([nested(1, 2), nested(2, 1), nested(3, 3)]), ["x", "x", "x"]);
+      const endless = () => cache.getOrLoad(4, endless);
+      await assert.rejects(endless(), /its own key/);
+    });
+
+    test("the next caller takes over from a loader that hangs", async () => {
+      const cache = open(url, { leaseMs: 100 });
+      const load = await startLoad(cache, 1);
+      assert.equal(await cache.getOrLoad(1, () => "new"), "new");
+      load.resolve("old");
+      await load.result;
+    });
+
+    test("a load that outlasts its lease is stored, unless it was invalidated", async () => {
+      async function loadLate(leaseMs, meanwhile) {
+        const cache = open(url, { leaseMs });
+        const load = await startLoad(cache, 1, TAGGED);
+        await sleep(leaseMs + 20);
+        assert.equal(await cache.get(1), undefined);
+        await meanwhile?.(cache);
+        load.resolve("late");
+        await load.result;
+        return cache.get(1);
+      }
+      // On a slow machine, the marker needs a longer lease to arrive in time.
+      let leaseMs = 50;
+      await until(async () => (await loadLate((leaseMs *= 2))) === "late");
+      for (const invalidate of INVALIDATIONS) assert.equal(await loadLate(leaseMs, invalidate), undefined);
+    });
+
+    test("one caller reloads a stale value, while others get the old one", async () => {
+      const cache = open(url);
+      await setStale(cache);
+      const load = await startLoad(cache, 1);
+      assert.equal(await cache.getOrLoad(1, never), "old");
+      load.resolve("new");
+      assert.deepEqual([await load.result, await cache.get(1), cache.stats().loads], ["new", "new", 1]);
+    });
+
+    test("a failed reload returns the old value, and a later one replaces it", async () => {
+      const cache = open(url);
+      await setStale(cache);
+      assert.equal(await cache.getOrLoad(1, () => Promise.reject(new Error("down"))), "old");
+      assert.match(cache.warnings[0], /reload failed.*down/);
+      await until(async () => (await cache.getOrLoad(1, () => "new")) === "new");
+    });
+
+    test("a reload in the background has the context of its caller, and may outlast its lease", async () => {
+      const cache = open(url, { backgroundReload: true, leaseMs: 50 });
+      const request = new AsyncLocalStorage();
+      await setStale(cache);
+      const read = () => request.run("new", () => cache.getOrLoad(1, () => sleep(100, request.getStore())));
+      assert.equal(await read(), "old");
+      await until(async () => (await read()) === "new");
+    });
+  });
+}
+
+test("four processes load a key once, and exit without close", async () => {
+  const body = "console.log(await cache.getOrLoad(1, () => new Promise((end) => setTimeout(end, 300, process.pid))))";
+  const script = scriptWith({ urls: node.url, name: "processes", nearBytes: 1 << 20 }, body);
+  const outputs = await Promise.all([1, 2, 3, 4].map(() => run(process.execPath, script)));
+  assert.match(outputs[0], /\d/);
+  assert.equal(new Set(outputs).size, 1);
+});
+
+test("the marker of a slow load is renewed", async () => {
+  const cache = open(node.url);
+  let leaseMs = 100;
+  await until(async () => {
+    leaseMs *= 2;
+    const expiry = () => node.ask("PEXPIRETIME", `${cache.name}:${leaseMs}`);
+    const load = await startLoad(cache.twin({ leaseMs }), leaseMs);
+    await sleep(leaseMs + 50);
+    const first = await expiry();
+    if (first > 0) await until(async () => (await expiry()) !== first);
+    const isRenewed = (await expiry()) > first;
+    load.resolve("late");
+    await load.result;
+    return isRenewed && (await cache.get(leaseMs)) === "late";
+  });
+});

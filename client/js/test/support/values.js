@@ -1,0 +1,29 @@
+/** Values for the tests. */
+import { inspect } from "node:util";
+import * as fc from "fast-check";
+
+export const anyValue = fc.anything({
+  maxDepth: 3,
+  stringUnit: "binary",
+  withBigInt: true,
+  withDate: true,
+  withMap: true,
+  withSet: true,
+  withNullPrototype: true,
+  withTypedArray: true,
+});
+
+/** Unlike `deepEqual`, this shows the order of keys, and treats invalid dates as equal in all releases of Node.js. */
+export function show(value) {
+  return inspect(value, { depth: null, maxArrayLength: null, maxStringLength: null });
+}
+
+export class Money {
+  constructor(cents) {
+    this.cents = cents;
+  }
+}
+
+export const TYPES = {
+  money: { is: (it) => it instanceof Money, encode: (it) => it.cents, decode: (cents) => new Money(cents) },
+};
