@@ -1,0 +1,72 @@
+/** Connects the handlers to the running Next.js: its release, its phase, its build, and the variables of the process. */
+import { readFileSync, realpathSync } from "node:fs";
+import { createRequire } from "node:module";
+import path from "node:path";
+import { Log } from "../log.js";
+import { detached, keepAlive, shared } from "../runtime.js";
+import { Entries } from "./entries.js";
+
+/** Earlier releases may ignore the lifetime that a handler returns with a page. */
+const RELEASE_MIN = "16.4.6";
+/** The interface of the handlers changes between major releases. */
+const RELEASE_END = "17";
+
+export interface Durations {
+  expire?: number;
+}
+
+/** Throws for an unsupported release. An unknown one, as in a bundle, is accepted. */
+export function checkRelease(release = installedRelease()): void {
+  if (release === undefined) return;
+  const isBefore = (other: string) => release.localeCompare(other, "en", { numeric: true }) < 0;
+  if (isBefore(RELEASE_MIN) || !isBefore(RELEASE_END)) {
+    throw new Error(
+      `scatterhoard supports Next.js from ${RELEASE_MIN} and below ${RELEASE_END}, but this is ${release}`,
+    );
+  }
+}
+
+/** Searches from the program, because a linked package cannot resolve the dependencies of its application. */
+function installedRelease(): string | undefined {
+  for (const origin of [process.argv[1] ?? "", "package.json"]) {
+    try {
+      return (createRequire(realpathSync(origin))("next/package.json") as { version: string }).version;
+    } catch {
+      continue;
+    }
+  }
+  return undefined;
+}
+
+/** With the option `deploymentId`, all builds have the same `BUILD_ID`. */
+export function buildOf(serverDistDir: string): string {
+  const file = path.join(serverDistDir, "..", "BUILD_ID");
+  return `${shared(file, () => readFileSync(file, "utf8"))}/${process.env.NEXT_DEPLOYMENT_ID ?? ""}`;
+}
+
+/**
+ * Runs a call of a handler, unless there is no cluster to use. It runs outside the request, in which Next.js treats
+ * the use of clocks and random numbers as dynamic rendering.
+ */
+export async function withEntries<T>(call: (entries: Entries) => Promise<T>): Promise<T | undefined> {
+  if (process.env.NEXT_PHASE === "phase-production-build") return undefined;
+  return detached(() => {
+    const { entries } = shared("next", () => ({ entries: openEntries() }));
+    return entries && keepAlive(call(entries));
+  });
+}
+
+/** Without durations, entries expire at once. Durations without `expire` only make them stale. */
+export async function invalidate(tags: readonly string[], durations: Durations | undefined): Promise<void> {
+  const seconds = durations ? (durations.expire ?? Infinity) : 0;
+  await withEntries((entries) => entries.journal.invalidate(tags, seconds > 0 ? seconds : 0));
+}
+
+function openEntries(): Entries | undefined {
+  const name = process.env.SCATTERHOARD_NAME || "next";
+  const urls = process.env.SCATTERHOARD_URL?.match(/[^\s,]+/g);
+  const timeoutMs = process.env.SCATTERHOARD_TIMEOUT_MS;
+  if (urls) return new Entries({ urls, name, timeoutMs: timeoutMs ? Number(timeoutMs) : undefined });
+  new Log(name).warn("nothing is cached, because SCATTERHOARD_URL is not set");
+  return undefined;
+}

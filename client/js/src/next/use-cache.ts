@@ -1,0 +1,84 @@
+/** The handler for `"use cache"`, in the option `cacheHandlers` of Next.js. */
+import { buffer } from "node:stream/consumers";
+import { localTime } from "./clock.js";
+import type { Entries } from "./entries.js";
+import { type Durations, invalidate, withEntries } from "./environment.js";
+
+/** In seconds. */
+interface CacheLife {
+  stale: number;
+  revalidate: number;
+  expire: number;
+}
+
+interface CacheEntry extends CacheLife {
+  value: ReadableStream<Uint8Array>;
+  tags: string[];
+  /** The local time at which the function was called. */
+  timestamp: number;
+}
+
+interface Content extends CacheLife {
+  bytes: Buffer;
+}
+
+/** The keys already contain the id of the build. */
+export const useCacheHandler = {
+  get(key: string, softTags: string[] = []): Promise<CacheEntry | undefined> {
+    return withEntries(async (entries) => {
+      const found = await entries.read<Content>(entries.nameOf("use", key), softTags);
+      if (!found) return undefined;
+      const { bytes, ...life } = found.content;
+      return {
+        ...life,
+        revalidate: found.isStale ? -1 : life.revalidate,
+        value: streamOf(bytes),
+        tags: found.tags,
+        timestamp: entries.journal.clock.toLocal(found.modifiedUs),
+      };
+    });
+  },
+
+  async set(key: string, pendingEntry: Promise<CacheEntry>): Promise<void> {
+    // Next.js reports the errors of a render.
+    const rendered = pendingEntry.catch(() => undefined);
+    await withEntries((entries) => {
+      const name = entries.nameOf("use", key);
+      const written = rendered.then((entry) => entry && write(entries, name, entry));
+      return entries.announce(name, written);
+    });
+  },
+
+  updateTags(tags: string[], durations?: Durations): Promise<void> {
+    return invalidate(tags, durations);
+  },
+
+  /** Each `get` refreshes the tags. */
+  refreshTags: (): Promise<void> => Promise.resolve(),
+
+  /** `Infinity` leaves the check of the soft tags to `get`. */
+  getExpiration: (): Promise<number> => Promise.resolve(Infinity),
+};
+
+async function write(entries: Entries, name: string, entry: CacheEntry): Promise<void> {
+  const { tags, timestamp, stale, revalidate, expire } = entry;
+  const position = entries.positionOf(tags, timestamp);
+  const fill = entries.fills.add(tags, timestamp);
+  // The stream of a failed render ends with an error, after a part of the data.
+  const bytes = await buffer(entry.value).catch(() => undefined);
+  if (bytes) {
+    const beganUs = entries.journal.clock.toServer(timestamp);
+    const content: Content = { bytes, stale, revalidate, expire };
+    await entries.write(name, { content, tags, position, beganUs, modifiedUs: beganUs }, expire);
+  }
+  entries.fills.end(fill, localTime());
+}
+
+function streamOf(bytes: Uint8Array): ReadableStream<Uint8Array> {
+  return new ReadableStream({
+    start(controller) {
+      controller.enqueue(bytes);
+      controller.close();
+    },
+  });
+}

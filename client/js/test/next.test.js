@@ -1,0 +1,191 @@
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { writeFileSync } from "node:fs";
+import { text } from "node:stream/consumers";
+import { after, test } from "node:test";
+import Handler from "scatterhoard/next/handler";
+import useCache from "scatterhoard/next/use-cache";
+import { localTime } from "../dist/esm/next/clock.js";
+import { Entries } from "../dist/esm/next/entries.js";
+import { checkRelease } from "../dist/esm/next/environment.js";
+import { Fills } from "../dist/esm/next/fills.js";
+import { APPEND_TO_JOURNAL } from "../dist/esm/next/scripts.js";
+import { FOLDER, Node, PATIENCE_MS, Relay, until } from "./support/servers.js";
+
+const node = await new Node(0).ready();
+const relay = new Relay(5, node);
+after(() => node.kill());
+
+Object.assign(process.env, {
+  SCATTERHOARD_URL: node.url,
+  SCATTERHOARD_NAME: "next",
+  SCATTERHOARD_TIMEOUT_MS: PATIENCE_MS,
+});
+writeFileSync(`${FOLDER}/BUILD_ID`, "first");
+
+const PAGE = { kind: "APP_PAGE" };
+const LIFE = { cacheControl: { revalidate: 600, expire: 6000 } };
+const instanceOf = (options) => new Entries({ urls: node.url, name: "next", timeoutMs: PATIENCE_MS, ...options });
+/** Stands for another process. */
+const other = instanceOf();
+const request = (_requestHeaders) => new Handler({ serverDistDir: `${FOLDER}/server`, _requestHeaders });
+const getPage = (key) => request().get(key, PAGE);
+const pageOf = (tag, html = "html") => ({
+  ...PAGE,
+  html,
+  segmentData: new Map([["/_tree", Buffer.of(255)]]),
+  headers: { "x-next-cache-tags": `all,${tag}` },
+});
+
+/** Starts the render of a page whose tag is its key. Returns the function that stores it. */
+async function startRender(key, headers) {
+  const handler = request(headers);
+  await handler.get(key, PAGE);
+  return (value = pageOf(key)) => handler.set(key, value, LIFE);
+}
+
+async function storePage() {
+  const key = `ü:${randomUUID()}`;
+  await (
+    await startRender(key)
+  )();
+  assert.ok(await getPage(key));
+  return key;
+}
+
+function fillOf(tags) {
+  return { value: new Blob(["data"]).stream(), tags, timestamp: localTime(), stale: 1, revalidate: 600, expire: 6000 };
+}
+
+test("pages, missing pages and images come back with their lifetime", async () => {
+  for (const value of [pageOf("a"), null, { kind: "IMAGE", buffer: Buffer.of(1) }]) {
+    const key = randomUUID();
+    await (
+      await startRender(key)
+    )(value);
+    const hit = await getPage(key);
+    assert.deepEqual([hit.value, hit.cacheControl], [value, LIFE.cacheControl]);
+  }
+});
+
+test("an invalidation with a duration makes a page stale, and does not undo an expiry", async () => {
+  const key = await storePage();
+  await request().revalidateTag(key, { expire: 6000 });
+  assert.equal((await getPage(key)).cacheControl.revalidate, 1);
+  await other.journal.invalidate([key], 0.05);
+  await other.journal.invalidate([key], Infinity);
+  await until(async () => (await getPage(key)) === null);
+});
+
+test("a render that overlaps an invalidation is not served", async () => {
+  const finish = await startRender("overlap");
+  await other.journal.invalidate(["overlap"], 0);
+  await getPage("refresh");
+  await finish();
+  assert.equal(await getPage("overlap"), null);
+});
+
+test("a page that is stored again after a failed render stays stale", async () => {
+  const key = await storePage();
+  await other.journal.invalidate([key], Infinity);
+  const handler = request();
+  await handler.set(key, (await handler.get(key, PAGE)).value, LIFE);
+  assert.equal((await getPage(key)).cacheControl.revalidate, 1);
+});
+
+test("a page does not replace one that began later", async () => {
+  const finishEarlier = await startRender("order");
+  await (
+    await startRender("order")
+  )(pageOf("order", "later"));
+  await finishEarlier();
+  assert.equal((await getPage("order")).value.html, "later");
+});
+
+test("res.revalidate removes the old page if the new one cannot be stored", async () => {
+  const key = await storePage();
+  await (
+    await startRender(key, { "x-prerender-revalidate": "1" })
+  )(pageOf(key, "\ud800"));
+  assert.equal(await getPage(key), null);
+});
+
+test("data is checked against the tags of its reader", async () => {
+  const handler = request();
+  const context = { kind: "FETCH", softTags: ["path"] };
+  await handler.get("data", context);
+  await handler.set("data", { kind: "FETCH", revalidate: 6000 }, {});
+  await useCache.set("data", Promise.resolve(fillOf([])));
+  await useCache.updateTags(["path"], {});
+  assert.ok((await handler.get("data", context)).lastModified < localTime() - 6000 * 1000);
+  assert.equal((await useCache.get("data", ["path"])).revalidate, -1);
+  await useCache.updateTags(["path"]);
+  assert.deepEqual([await handler.get("data", context), await useCache.get("data", ["path"])], [null, undefined]);
+  assert.equal((await useCache.get("data", [])).revalidate, 600);
+});
+
+test("a get waits for a pending set, and a failed stream is not stored", async () => {
+  await useCache.get("pending");
+  void useCache.set("pending", Promise.resolve(fillOf([])));
+  for (const hit of await Promise.all([useCache.get("pending"), useCache.get("pending")])) {
+    assert.equal(await text(hit.value), "data");
+  }
+  const value = new ReadableStream({ pull: (controller) => controller.error(new Error("failed")) });
+  await useCache.set("failed", Promise.resolve({ ...fillOf([]), value }));
+  assert.equal(await useCache.get("failed"), undefined);
+});
+
+test("a start is inherited through two overlapping fills, but not three", () => {
+  const fills = new Fills();
+  for (const startMs of [0, 10, 20]) fills.end(fills.add(["a"], startMs), startMs + 15);
+  assert.deepEqual([fills.startOf(["a", "b"], 30), fills.startOf(["b"], 30), fills.startOf(["a"], 40)], [10, 30, 40]);
+});
+
+test("a journal of several pages is read completely", async () => {
+  const [kept, invalidated] = [await storePage(), await storePage()];
+  await other.journal.invalidate([...Array.from({ length: 2500 }, (_, it) => `tag${it}`), invalidated], 0);
+  assert.equal(await getPage(invalidated), null);
+  assert.ok(await getPage(kept));
+});
+
+test("neither trimming nor eviction of the journal revives a page", async () => {
+  for (const command of [
+    ["EVAL", APPEND_TO_JOURNAL, 1, "next:journal", 2, "0:a", "0:b"],
+    ["DEL", "next:journal"],
+  ]) {
+    const key = await storePage();
+    await other.journal.invalidate([key], 0);
+    await node.ask(...command);
+    assert.equal(await getPage(key), null);
+    await storePage();
+  }
+});
+
+test("invalidations during an outage are completed, even above the limit", async () => {
+  for (const pendingInvalidationsMax of [10, 1]) {
+    const key = await storePage();
+    const isolated = instanceOf({ urls: relay.url, timeoutMs: 150, pendingInvalidationsMax, onWarning() {} });
+    relay.cut();
+    await isolated.journal.invalidate(["first"], 0);
+    await isolated.journal.invalidate([key], 0);
+    assert.equal(await isolated.readOrLease("next:any", []), undefined);
+    relay.heal();
+    await until(async () => isolated.journal.isAvailable && (await getPage(key)) === null);
+  }
+});
+
+test("a build and another deployment see no page", async () => {
+  const key = await storePage();
+  for (const [name, value] of Object.entries({ NEXT_PHASE: "phase-production-build", NEXT_DEPLOYMENT_ID: "second" })) {
+    process.env[name] = value;
+    assert.equal(await getPage(key), null);
+    delete process.env[name];
+  }
+});
+
+test("an unsupported release of Next.js is named", () => {
+  for (const release of ["16.4.6", "16.4.10", "16.10.0-canary.1"]) checkRelease(release);
+  for (const release of ["15.5.9", "16.4.5", "17.0.0"]) {
+    assert.throws(() => checkRelease(release), new RegExp(`from 16.4.6 .* this is ${release}`));
+  }
+});
