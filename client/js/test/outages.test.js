@@ -50,6 +50,18 @@ for (const [title, invalidate, options] of [
   });
 }
 
+const spare = new Relay(6, node);
+for (const fault of ["cut", "silence", "isolate"]) {
+  test(`a cache moves to its other address after the fault "${fault}"`, async () => {
+    const { cache } = await openPair({ urls: [relay.url, spare.url] });
+    spare.cut();
+    await until(() => cache.get(1));
+    spare.heal();
+    relay[fault]();
+    assert.equal(await until(() => cache.get(1)), "old");
+  });
+}
+
 test("close reports pending invalidations, which are still completed", async () => {
   const { cache, direct } = await openPair();
   relay.cut();

@@ -127,6 +127,11 @@ export class Relay {
     for (const socket of this.#sockets) socket.destroy();
   }
 
+  /** Rejects single commands until `heal`, like a node that is cut off from its cluster. */
+  isolate() {
+    this.#mode = "isolated";
+  }
+
   heal() {
     this.#mode = "open";
     for (const send of this.#held.splice(0)) send();
@@ -134,9 +139,11 @@ export class Relay {
 
   #forward(origin, target) {
     this.#sockets.add(origin.unref());
-    origin.on("data", (data) =>
-      this.#mode === "silent" ? this.#held.push(() => target.write(data)) : target.write(data),
-    );
+    origin.on("data", (data) => {
+      if (this.#mode === "silent") this.#held.push(() => target.write(data));
+      else if (this.#mode === "isolated") origin.write("-CLUSTERDOWN no leader\r\n");
+      else target.write(data);
+    });
     for (const event of ["error", "close"]) origin.on(event, () => target.destroy());
   }
 }
