@@ -1,0 +1,18 @@
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { run } from "./support/caches.js";
+import { programs } from "./support/manual.js";
+import { Node, PATIENCE_MS } from "./support/servers.js";
+
+const node = await new Node(0).ready();
+after(() => node.kill());
+
+test("the examples of the manual print what their comments say", async () => {
+  assert.equal(programs.length, 3);
+  for (const program of programs) {
+    const code = program.replace('"redis://localhost:6379/1"', `"${node.url}/1", timeoutMs: ${PATIENCE_MS}`);
+    assert.doesNotMatch(code, /localhost/);
+    const [, printed] = /console\.log.* \/\/ (.*)/.exec(code);
+    assert.equal(await run(process.execPath, ["--input-type=module", "-e", code]), printed);
+  }
+});
