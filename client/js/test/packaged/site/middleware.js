@@ -1,0 +1,3 @@
+// Its Edge bundle includes the handlers.
+export const middleware = () => new Response("ready");
+export const config = { matcher: "/middleware" };
