@@ -6,6 +6,7 @@
  */
 import { databaseOf } from "./connection/address.js";
 import { BATCH_COMMANDS_MAX, type Client } from "./connection/client.js";
+import { Link } from "./connection/link.js";
 import type { Command, Reply } from "./connection/resp.js";
 import { CacheError, PermissionDenied, WrongServer } from "./errors.js";
 import type { Log } from "./log.js";
@@ -88,15 +89,19 @@ export class Invalidations {
     }
   }
 
+  /** Ends the near hits of the targets, in all caches of this process that share an address with this one. */
+  dropNear(scope: Scope, targets: readonly string[]): void {
+    for (const tracking of Link.trackingsOf(this.databases)) {
+      if (scope === "KEY" && tracking === this.tracking) tracking.remove(targets);
+      // On another connection, a reply with the old value may still be on its way.
+      else if (scope === "TAG" || tracking.hasSubscriber(this.settings.prefix)) tracking.distrust();
+    }
+  }
+
   private covers(name: string): boolean {
     const { KEY, TAG, PREFIX } = this.pending;
     // Only the cluster knows the tags of a value, so a tag covers all keys.
     return KEY.has(name) || TAG.size > 0 || (PREFIX.size > 0 && name.startsWith(this.settings.prefix));
-  }
-
-  private dropNear(scope: Scope, targets: readonly string[]): void {
-    if (scope === "KEY") this.tracking?.remove(targets);
-    else this.tracking?.distrust();
   }
 
   private retryLater(scope: Scope, target: string): void {

@@ -48,7 +48,8 @@ export class Levels {
     const transport = transportOf(settings);
     this.client = new Client(transport, log);
     this.tracking = transport.tracking;
-    this.near = this.tracking && new NearCache(this.tracking, settings.nearBytes, settings.maxStalenessMs);
+    this.near =
+      this.tracking && new NearCache(this.tracking, settings.nearBytes, settings.maxStalenessMs, settings.prefix);
     this.invalidations = new Invalidations(settings, this.client, this.tracking, log);
   }
 

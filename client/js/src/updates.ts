@@ -72,7 +72,7 @@ export class Updates {
     const confirm = invalidations.beginAttempt("KEY");
     tracking?.remove(names);
     const replies = await client.send(commands, { timeoutMs: deadline - now(), isAtMostOnce: true });
-    tracking?.remove(names);
+    invalidations.dropNear("KEY", names);
     const outdated = [];
     for (const [index, name] of names.entries()) {
       const reply = replies[index];

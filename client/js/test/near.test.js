@@ -121,3 +121,27 @@ for (const [shape, valueOf] of Object.entries(SHAPES)) {
     near.clear();
   });
 }
+
+test("a write ends the hits of caches in this process that have another connection", async () => {
+  const cache = open(relay.url, { ...NEAR, maxStalenessMs: 1e9 });
+  // The writer shares an address with the cache, but connects to its other one.
+  const writer = cache.twin({ urls: [relay.url, node.url], nearBytes: 0 });
+  relay.cut();
+  await writer.get(1);
+  relay.heal();
+  const stranger = writer.twin({ name: "stranger" });
+  for (const write of [
+    () => writer.delete(1),
+    () => writer.set(1, undefined),
+    () => writer.clear(),
+    () => stranger.invalidateTag("tag"),
+  ]) {
+    await writer.set(1, "old", { tags: ["tag"] });
+    await until(async () => (await nearHit(cache, 1)) === "old");
+    relay.silence();
+    await write();
+    const value = cache.get(1);
+    relay.heal();
+    assert.equal(await value, undefined);
+  }
+});

@@ -7,12 +7,15 @@
 import { NotDone, Refused, Unavailable } from "../errors.js";
 import { Tracking } from "../near/tracking.js";
 import { now, shared } from "../runtime.js";
+import { databaseOf } from "./address.js";
 import { Channel } from "./channel.js";
 import type { Request } from "./connection.js";
 import type { Route } from "./handshake.js";
 import type { Command, Reply } from "./resp.js";
 
 const SHARED_VALUE_BYTES_MAX = 64 << 10;
+
+const links = shared("links", () => new Map<string, Link>());
 
 /** Executes commands, in a cluster or in `memory://`. */
 export interface Transport {
@@ -32,18 +35,24 @@ export class Link implements Transport {
   private lastLargeReply: Promise<Reply> = Promise.resolve(null);
   private usersCount = 0;
 
-  private constructor(route: Route) {
+  private constructor(private readonly route: Route) {
     if (route.isTracked) this.tracking = new Tracking((request) => this.main.exchange(request));
     this.main = new Channel(route, this.tracking);
     this.large = new Channel({ ...route, isTracked: false });
   }
 
   static of(route: Route): Link {
-    const links = shared("links", () => new Map<string, Link>());
     const key = JSON.stringify(route);
     const link = links.get(key) ?? new Link(route);
     links.set(key, link);
     return link;
+  }
+
+  /** Returns the tracking of each link that has one of these databases. See `databaseOf`. */
+  static *trackingsOf(databases: readonly string[]): Generator<Tracking> {
+    for (const { tracking, route } of links.values()) {
+      if (tracking && route.addresses.some((it) => databases.includes(databaseOf(it)))) yield tracking;
+    }
   }
 
   exchange(request: Request): Promise<Reply[]> {

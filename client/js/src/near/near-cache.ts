@@ -29,6 +29,7 @@ export class NearCache {
     private readonly tracking: Tracking,
     private readonly bytesMax: number,
     private readonly maxStalenessMs: number,
+    readonly prefix: string,
   ) {
     tracking.subscribe(this);
   }

@@ -23,6 +23,7 @@ export interface Proof {
 }
 
 interface Subscriber {
+  readonly prefix: string;
   remove(name: string): void;
   clear(): void;
 }
@@ -41,6 +42,10 @@ export class Tracking {
 
   subscribe(subscriber: Subscriber): void {
     this.subscribers.add(new WeakRef(subscriber));
+  }
+
+  hasSubscriber(prefix: string): boolean {
+    return [...this.liveSubscribers()].some((it) => it.prefix === prefix);
   }
 
   proofOf(name: string): Proof | undefined {
