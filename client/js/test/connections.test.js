@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { createRequire } from "node:module";
+import net from "node:net";
 import { after, test } from "node:test";
 import { inspect } from "node:util";
 import { Cache, PermissionDenied, Refused, WrongServer } from "scatterhoard";
@@ -85,4 +87,13 @@ test("TLS works with a client certificate, and the certificate of the node is ch
   await rejectsServer(`rediss://localhost:${secure.port}?${files}`, /certificate/);
   await rejectsServer(`rediss://127.0.0.1:${secure.port}?ssl_ca_certs=${FOLDER}/none`, /ENOENT/);
   await rejectsServer(secure.url, /TLS/);
+});
+
+test("a server without HELLO does not get the password into an error", async (t) => {
+  // The reply of Redis 5.
+  const reply = "-ERR unknown command `HELLO`, with args beginning with: `3`, `AUTH`, `default`, `secret`, \r\n";
+  const server = net.createServer((socket) => socket.on("error", () => {}).once("data", () => socket.write(reply)));
+  t.after(() => server.close());
+  await once(server.listen(PORT + 5, "127.0.0.1"), "listening");
+  await rejectsServer(`redis://:secret@127.0.0.1:${PORT + 5}`, /^(?!.*secret).*HELLO/);
 });

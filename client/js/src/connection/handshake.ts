@@ -4,7 +4,7 @@ import { messageOf } from "../log.js";
 import { now } from "../runtime.js";
 import type { Address } from "./address.js";
 import { Connection } from "./connection.js";
-import { type Command, textOf, throwErrors } from "./resp.js";
+import { type Command, type Reply, textOf, throwErrors } from "./resp.js";
 
 /** The settings of a connection. */
 export interface Route {
@@ -32,7 +32,10 @@ async function logIn(connection: Connection, { username, password, options }: Ad
   if (username || password) words.push("AUTH", username || "default", password);
   if (options.client_name) words.push("SETNAME", options.client_name);
   const commands = [words.map((word) => Buffer.from(word))];
-  const [hello] = throwErrors(await connection.exchange({ commands, deadline: now() + route.timeoutMs }));
+  const [hello] = await connection.exchange({ commands, deadline: now() + route.timeoutMs });
+  // That reply quotes the arguments, including the password.
+  if (isUnknownCommand(hello)) throw new Error("it is not a Scatterhoard node: it lacks HELLO");
+  if (hello instanceof CacheError) throw hello;
   const fields = Array.isArray(hello) ? hello.map(textOf) : [];
   if (fields[fields.indexOf("mode") + 1] === "cluster") {
     throw new Error(
@@ -48,9 +51,12 @@ async function prepare(connection: Connection, address: Address, route: Route): 
   commands.push(["HOARD.PROBE"]);
   // A user needs no permission for the first command.
   const [, ...replies] = await connection.exchange({ commands, deadline: now() + route.timeoutMs });
-  const probe = replies.at(-1);
-  if (probe instanceof CacheError && probe.message.includes("unknown command")) {
+  if (isUnknownCommand(replies.at(-1))) {
     throw new Error("it is not a Scatterhoard node: it lacks HOARD.PROBE, like Redis, Valkey and ports for Sentinel");
   }
   throwErrors(replies);
+}
+
+function isUnknownCommand(reply: Reply | undefined): boolean {
+  return reply instanceof CacheError && reply.message.includes("unknown command");
 }
