@@ -97,3 +97,13 @@ test("a server without HELLO does not get the password into an error", async (t)
   await once(server.listen(PORT + 5, "127.0.0.1"), "listening");
   await rejectsServer(`redis://:secret@127.0.0.1:${PORT + 5}`, /^(?!.*secret).*HELLO/);
 });
+
+test("a password that is not escaped is rejected, and not quoted", () => {
+  for (const url of [
+    "redis://app:12?secret@host",
+    "redis://app:p@secret#1@host",
+    "rediss://host?ssl_password=a&secret",
+  ]) {
+    assert.throws(() => open(url), { message: /^(?!.*secret).*escape/ });
+  }
+});

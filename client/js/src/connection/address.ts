@@ -38,10 +38,12 @@ function parseAddress(text: unknown): Address {
     throw new TypeError("`urls` must have the form redis://host:6379/1, rediss://host:6379/1 or memory://");
   }
   if (!/^\/?\d*$/.test(url.pathname)) throw new TypeError("the database in a URL must be a number");
+  // A part of a password would become the host, which messages name.
+  if (url.hash) throw new TypeError("a URL must not contain #; escape it as %23");
   for (const option of url.searchParams.keys()) {
     if (option !== "client_name" && !(scheme === "rediss" && TLS_OPTIONS.includes(option))) {
       throw new TypeError(
-        `unknown URL option ${option}; use client_name, and with rediss:// ${TLS_OPTIONS.join(", ")}`,
+        `unknown URL option; escape passwords, and use client_name, and with rediss:// ${TLS_OPTIONS.join(", ")}`,
       );
     }
   }
