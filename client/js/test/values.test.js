@@ -87,3 +87,13 @@ test("a copy shares nothing with other copies", () => {
   copy.bytes[0] = copy.view[0] = 2;
   assert.deepEqual(copyOf(template), value);
 });
+
+test("a cycle is rejected before its data is encoded again", (t) => {
+  const money = { ...TYPES.money, encode: t.mock.fn(TYPES.money.encode) };
+  const shop = { balance: new Money(1) };
+  shop.owner = { shop };
+  assert.throws(() => encode(shop, new Map([["money", money]])), /cycle/);
+  assert.equal(money.encode.mock.callCount(), 1);
+  const twice = [[]];
+  assert.deepEqual(roundTrip([[twice], twice, [twice]]), [[twice], twice, [twice]]);
+});

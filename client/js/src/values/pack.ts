@@ -16,6 +16,8 @@ class Packer {
   readonly annotations: (number | string)[] = [];
   /** The number of values since the last annotation. */
   private distance = 0;
+  /** The last object at each depth, from 1. Those above the current one contain it. */
+  private readonly path: unknown[] = [undefined];
 
   constructor(private readonly customTypes: CustomTypes) {}
 
@@ -56,7 +58,9 @@ class Packer {
   }
 
   private writeObject(value: object, depth: number): void {
-    if (depth > DEPTH_MAX) reject(`a cycle, or more than ${DEPTH_MAX} levels`);
+    if (depth > DEPTH_MAX) reject(`more than ${DEPTH_MAX} levels`);
+    if (this.path.lastIndexOf(value, depth - 1) >= 0) reject("a cycle");
+    this.path[depth] = value;
     for (const [name, type] of this.customTypes) {
       if (!type.is(value)) continue;
       this.annotate(CUSTOM_PREFIX + name);

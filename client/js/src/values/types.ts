@@ -27,7 +27,7 @@ export interface Packed {
 export const CUSTOM_PREFIX = "+";
 /** Before compression. It is also the default limit of the nodes. */
 export const VALUE_BYTES_MAX = 64 << 20;
-/** Detects cycles, and protects the stack. */
+/** Protects the stack. */
 export const DEPTH_MAX = 512;
 /** The type of the MessagePack extension for timestamps, which is -1. */
 export const TIMESTAMP_TYPE = 0xff;
