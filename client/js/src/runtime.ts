@@ -59,15 +59,25 @@ export async function keepAlive<T>(promise: Promise<T>): Promise<T> {
   }
 }
 
+/** Calls share one listener, because Node.js warns of many. `AbortSignal.any` would leak on a long-lived signal. */
+const abortsBySignal = new WeakMap<AbortSignal, Set<() => void>>();
+
+function abortCalls(this: AbortSignal): void {
+  for (const abort of abortsBySignal.get(this) ?? []) abort();
+}
+
 /** Rejects as soon as the signal aborts. The work continues, and its error is then ignored. */
 export function abortable<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (!signal) return work;
   return new Promise((resolve, reject) => {
-    // A derived signal, because Node.js warns if many calls listen to the same one.
-    const own = AbortSignal.any([signal]);
     const abort = () => reject(signal.reason as Error);
-    if (own.aborted) abort();
-    own.addEventListener("abort", abort);
-    void work.then(resolve, reject).then(() => own.removeEventListener("abort", abort));
+    if (signal.aborted) abort();
+    const aborts = abortsBySignal.get(signal) ?? new Set();
+    abortsBySignal.set(signal, aborts.add(abort));
+    if (aborts.size === 1) signal.addEventListener("abort", abortCalls);
+    void work.then(resolve, reject).then(() => {
+      aborts.delete(abort);
+      if (aborts.size === 0) signal.removeEventListener("abort", abortCalls);
+    });
   });
 }

@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { getEventListeners } from "node:events";
 import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { inspect } from "node:util";
 import { never, open, run, scriptWith, startLoad } from "./support/caches.js";
 import { Node, until } from "./support/servers.js";
 
@@ -172,4 +174,25 @@ test("the marker of a slow load is renewed", async () => {
     await load.result;
     return isRenewed && (await cache.get(leaseMs)) === "late";
   });
+});
+
+test("calls that share a signal use one listener, and leave nothing on it", async () => {
+  const cache = open("memory://");
+  const controller = new AbortController();
+  const { signal } = controller;
+  const sizeOfSignal = () => inspect(Object.getOwnPropertyDescriptors(signal), { depth: 2 }).length;
+  await cache.getOrLoad(0, () => 0, { signal });
+  await sleep(0);
+  const sizeBefore = sizeOfSignal();
+  for (let count = 0; count < 20; count++) await cache.getOrLoad(0, never, { signal });
+  await sleep(0);
+  assert.equal(sizeOfSignal(), sizeBefore);
+
+  const loads = await Promise.all([1, 2, 3].map((key) => startLoad(cache, key, { signal })));
+  loads[0].resolve();
+  await loads.shift().result;
+  assert.equal(getEventListeners(signal, "abort").length, 1);
+  controller.abort();
+  await Promise.all(loads.map((load) => assert.rejects(load.result, { name: "AbortError" })));
+  for (const load of loads) load.resolve();
 });
