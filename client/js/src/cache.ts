@@ -139,6 +139,7 @@ export class Cache<Value = unknown> {
 
   /** Like `delete`, for the values with any of these tags, in all caches of the database. */
   async invalidateTag(tag: string, ...others: string[]): Promise<void> {
+    this.#context.flights.detach();
     throwErrors(await this.#wait(this.#updates.invalidate("TAG", [tag, ...others].map(encodeTag))));
   }
 

@@ -196,3 +196,15 @@ test("calls that share a signal use one listener, and leave nothing on it", asyn
   await Promise.all(loads.map((load) => assert.rejects(load.result, { name: "AbortError" })));
   for (const load of loads) load.resolve();
 });
+
+test("the error of a load before an invalidation does not reach a later caller", async () => {
+  for (const invalidate of INVALIDATIONS) {
+    const cache = open("memory://");
+    const load = await startLoad(cache, 1, TAGGED);
+    await invalidate(cache);
+    const later = cache.getOrLoad(1, () => "created");
+    load.reject(new Error("no such row"));
+    const [value] = await Promise.all([later, assert.rejects(load.result)]);
+    assert.equal(value, "created");
+  }
+});
