@@ -9,17 +9,13 @@ export class Log {
 
   constructor(
     private readonly cacheName: string,
-    private readonly onWarning: (message: string) => void = emitWarning,
+    private readonly onWarning: (message: string) => unknown = emitWarning,
   ) {}
 
   warn(message: string): void {
     const text = `cache ${this.cacheName}: ${message}`;
-    try {
-      this.onWarning(text);
-    } catch {
-      // A broken logger must not fail a call or a shared connection.
-      emitWarning(text);
-    }
+    // A logger that throws or rejects must not fail a call, a shared connection or the process.
+    new Promise((resolve) => resolve(this.onWarning(text))).catch(() => emitWarning(text));
   }
 
   warnOnce(message: string): void {

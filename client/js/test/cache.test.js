@@ -1,7 +1,9 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { after, describe, test } from "node:test";
 import * as fc from "fast-check";
+import { Cache } from "scatterhoard";
 import { NEAR, never, open } from "./support/caches.js";
 import { Node, until } from "./support/servers.js";
 import { Money, TYPES, anyValue, show } from "./support/values.js";
@@ -171,4 +173,11 @@ test("invalid arguments and settings are named", async () => {
   assert.throws(() => open(undefined), /`urls`/);
   assert.throws(() => open([node.url, `${node.url}/1`]), /same database/);
   assert.throws(() => open(`${node.url}?ssl_ca_certs=a`), /rediss/);
+});
+
+test("a logger that rejects causes no unhandled rejection", async () => {
+  const cache = new Cache({ urls: "memory://", name: "logger", onWarning: () => Promise.reject(new Error("down")) });
+  const warned = once(process, "warning");
+  await cache.getOrLoad(1, () => new Money(1));
+  await warned;
 });
