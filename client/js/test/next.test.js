@@ -3,6 +3,7 @@ import { randomUUID } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import Handler from "scatterhoard/next/handler";
 import useCache from "scatterhoard/next/use-cache";
 import { localTime } from "../dist/esm/next/clock.js";
@@ -95,6 +96,8 @@ test("a page that is stored again after a failed render stays stale", async () =
 
 test("a page does not replace one that began later", async () => {
   const finishEarlier = await startRender("order");
+  // The clock of a script has whole milliseconds.
+  await sleep(20);
   await (
     await startRender("order")
   )(pageOf("order", "later"));
