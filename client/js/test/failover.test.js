@@ -27,7 +27,8 @@ for (const signal of ["SIGSTOP", "SIGKILL"]) {
   test(`no hit is staler than the bound when the leader gets ${signal}`, async (t) => {
     await until(canLoseNode);
     const writer = open(
-      nodes.map((node) => node.url),
+      // With the addresses of the readers, its writes would end their hits directly.
+      nodes.map((node) => `redis://localhost:${node.port}`),
       { timeoutMs: 1000 },
     );
     await until(() => writer.set(1, "old").then(() => true));
