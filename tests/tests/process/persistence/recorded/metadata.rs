@@ -58,9 +58,9 @@ fn continue_takeover(recording: &str) {
     let dir = cluster.dir().join("redis");
     copy_folder(&recording_path(recording), &dir);
     let path = dir.join("redis.conf");
-    let edited = fs::read_to_string(&path).unwrap().replace("user removed", "user added");
-    fs::write(&path, format!("{edited}dir {dir:?}\n")).unwrap();
-    cluster.add_node(&["--config", path.to_str().unwrap()]);
+    let edited = fs::read_to_string(&path).expect("recorded").replace("user removed", "user added");
+    fs::write(&path, format!("{edited}dir {dir:?}\n")).expect("writable");
+    cluster.add_node(&["--config", path.to_str().expect("a text")]);
     cluster.wait_ready();
 
     let mut server = Server::open(cluster.ports(0).any_key(), 0);
