@@ -21,14 +21,14 @@ const GROUPS: [(&str, &[&str]); 6] = [
 
 const COMMON_FLAGS: [(&str, &str); 11] = [
     ("standalone", "Act as a single Redis, for clients that know no cluster"),
-    ("listen", "Address for cluster clients; the other ports follow from it"),
+    ("listen", "Address for cluster clients: port 6379, or 7379 if standalone"),
+    ("any-key", "Address for all other clients: port 7379, or 6379 if standalone"),
     ("join", "Peer address of any node of an existing cluster"),
     ("advertise", "Host at which clients and other nodes reach this node"),
     ("data-dir", "Folder for the data, which then survives a stop of all nodes"),
     ("fsync", "Mode of persistence: always, everysec or snapshot"),
     ("maxmemory", "Limit of this node's memory, such as 4gb or 50%"),
     ("maxmemory-policy", "Keys to evict at that limit, such as allkeys-adaptive"),
-    ("replicas", "Copies of each key in a new cluster"),
     ("requirepass", "Password of clients"),
     ("secret-file", "Shared secret of the nodes"),
 ];
