@@ -97,7 +97,7 @@ pub use event::{Event, EventKind, EventStream, SourceId};
 pub use key::{Displayed, Key, LookupBy};
 pub use options::{LoadOptions, PutOptions};
 pub use refresh_ahead::Refresh;
-pub use source::{AfterStore, DataSource, SourcedCache};
+pub use source::{AfterStore, DataSource, SourceEntry, SourcedCache};
 
 use crate::stats::Stats;
 use levels::Levels;

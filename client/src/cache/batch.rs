@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
 
-use super::Key;
 use super::error::{LoadError, Reason};
 use super::event::EventKind;
 use super::levels::{CacheLookup, FillRight};
 use super::options::LoadOptions;
 use super::single_flight::{LoadTask, Loaded, SingleFlight, Waiter, answer_all};
+use super::{Key, SourceEntry};
 
 /// Result of a batch loader: a value or an error for each key that the source has.
 pub(crate) type Batch<K, V> = HashMap<K, Result<V, Reason>>;
@@ -131,6 +131,7 @@ async fn load_batch<K: Key, V: Send + Sync + 'static>(
             Ok(batch) => batch.remove(key.task.key()).transpose().map_err(LoadError::source),
             Err((error, ())) => Err(error.clone()),
         };
+        let outcome = outcome.map(SourceEntry::new);
         let loaded = Loaded { outcome, options: Arc::clone(&options), kind: EventKind::SetByMany };
         // One task per key: a codec that panics for one value must not affect the others.
         tokio::spawn(async move {

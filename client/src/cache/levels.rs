@@ -22,7 +22,7 @@ use super::key::{LookupBy, Prefix, key_for};
 use super::options::EntryLifetime;
 use super::settings::{CacheSettings, EntryTimes};
 use super::tag_index::TagIndex;
-use super::{Key, memory_size};
+use super::{Key, SourceEntry, memory_size};
 use crate::codec::ValueFormat;
 use crate::level::near::{Validity, moment_after};
 use crate::level::{
@@ -178,10 +178,10 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         &self,
         key: &K,
         fill_right: Option<FillRight<K>>,
-        value: Option<V>,
+        SourceEntry { value, ttl_max }: SourceEntry<V>,
         lifetime: &EntryLifetime,
     ) -> FillResult<V> {
-        let times = self.times(value.as_ref(), lifetime);
+        let times = self.times(value.as_ref(), lifetime).at_most(ttl_max);
         let encoded = match (&self.cluster, &value) {
             (Some(cluster), Some(value)) => cluster.format.encode(value).map(Content::Value),
             (Some(_), None) | (None, _) => Ok(Content::Negative),

@@ -5,8 +5,8 @@ use std::hash::Hash;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
+use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument as _, Span};
@@ -17,7 +17,7 @@ use super::error::{LoadError, Reason};
 use super::key::{LookupBy, key_for};
 use super::options::LoadOptions;
 use super::single_flight::{LoadResult, Loader, Waiter};
-use super::{Cache, Cached, Key};
+use super::{Cache, Cached, Key, SourceEntry};
 use crate::level::CachedRef;
 use crate::{Clock, Error};
 
@@ -205,6 +205,7 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         match self.get_local(key) {
             Ok(value) => Ok(value),
             Err(stale) => {
+                let loader = move || loader().map_ok(SourceEntry::new);
                 self.load_with_loader(&key_for::<K, Q>(key), options, loader, stale).await
             }
         }
@@ -240,7 +241,7 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     ) -> Result<Option<Cached<V>>, LoadError>
     where
         F: FnOnce() -> Fut + Send + 'static,
-        Fut: Future<Output = Result<Option<V>, E>> + Send + 'static,
+        Fut: Future<Output = Result<SourceEntry<V>, E>> + Send + 'static,
         E: Into<Reason>,
     {
         let span = Span::current();
@@ -514,7 +515,8 @@ fn single_key_loader<K: Key, V: Send + Sync + 'static>(
 ) -> Loader<V> {
     let (loader, id) = (Arc::clone(loader), id.clone());
     Box::new(move || -> BoxFuture<'static, _> {
-        async move { loader(vec![id.clone()]).await?.remove(&id).transpose() }.boxed()
+        async move { loader(vec![id.clone()]).await?.remove(&id).transpose().map(SourceEntry::new) }
+            .boxed()
     })
 }
 

@@ -22,7 +22,7 @@ use super::error::{LoadError, Reason};
 use super::key::{LookupBy, key_for};
 use super::options::{LoadOptions, Ttl};
 use super::single_flight::{Loader, SingleFlight};
-use super::{Cache, Cached, Key};
+use super::{Cache, Cached, Key, SourceEntry};
 use crate::Clock;
 use crate::level::CachedRef;
 use crate::level::MonotonicNanos;
@@ -229,7 +229,9 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
             let loader = Arc::clone(&loader);
             let span = span.clone();
             Box::new(move || {
-                async move { loader().await.map_err(Into::into) }.instrument(span).boxed()
+                async move { loader().await.map(SourceEntry::new).map_err(Into::into) }
+                    .instrument(span)
+                    .boxed()
             })
         });
         let cached = self.get_near::<K>(key);

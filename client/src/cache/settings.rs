@@ -39,6 +39,14 @@ pub(crate) struct EntryTimes {
     pub(crate) hard: Option<Duration>,
 }
 
+impl EntryTimes {
+    /// Limits the time until the entry expires. A soft deadline remains only if it is earlier.
+    pub(crate) fn at_most(self, ttl_max: Option<Duration>) -> Self {
+        let hard = self.hard.into_iter().chain(ttl_max).min();
+        Self { soft: self.soft.filter(|&soft| hard.is_none_or(|hard| soft < hard)), hard }
+    }
+}
+
 impl Default for CacheSettings {
     fn default() -> Self {
         Self {
@@ -96,7 +104,7 @@ impl CacheSettings {
         let jittered = |time: Duration| time - time.mul_f64(fraction).min(time);
         let hard = hard.map(jittered);
         let soft = lifetime.refresh_interval.or(soft.map(jittered));
-        EntryTimes { soft: soft.filter(|&soft| hard.is_none_or(|hard| soft < hard)), hard }
+        EntryTimes { soft, hard: None }.at_most(hard)
     }
 
     /// Lifetime of the information that the source has no value.

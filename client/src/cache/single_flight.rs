@@ -39,7 +39,6 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Key;
 use super::breaker::Breaker;
 use super::cooldown::CooldownReason;
 use super::error::{LoadError, Reason};
@@ -47,6 +46,7 @@ use super::event::EventKind;
 use super::levels::{CacheLookup, FillRight, Levels};
 use super::options::LoadOptions;
 use super::settings::EntryTimes;
+use super::{Key, SourceEntry};
 use crate::Clock;
 use crate::level::CachedRef;
 use crate::stats::SourceCall;
@@ -62,7 +62,7 @@ const SHARDS: usize = 64;
 
 /// Loader of a caller.
 pub(crate) type Loader<V> =
-    Box<dyn FnOnce() -> BoxFuture<'static, Result<Option<V>, Reason>> + Send>;
+    Box<dyn FnOnce() -> BoxFuture<'static, Result<SourceEntry<V>, Reason>> + Send>;
 
 pub(crate) type LoadResult<V> = Result<CachedRef<V>, LoadError>;
 
@@ -98,7 +98,7 @@ pub(crate) struct SingleFlight<K: Key, V> {
 
 /// Result of a loader.
 pub(crate) struct Loaded<V> {
-    pub(crate) outcome: Result<Option<V>, LoadError>,
+    pub(crate) outcome: Result<SourceEntry<V>, LoadError>,
     pub(crate) options: Arc<LoadOptions>,
     pub(crate) kind: EventKind,
 }

@@ -15,8 +15,9 @@
 //! always follows the source write.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, TryFutureExt as _};
 
 use super::error::{LoadError, Reason, SourceError};
 use super::key::LookupBy;
@@ -38,6 +39,18 @@ pub trait DataSource<K, V>: Send + Sync + 'static {
     /// Those of the source.
     fn load(&self, key: &K) -> impl Future<Output = Result<Option<V>, Self::Error>> + Send;
 
+    /// As [`Self::load`], and can limit the time for which the result is cached. [`SourcedCache`] calls this
+    /// method. Default: the result of `load`, without a limit.
+    ///
+    /// # Errors
+    /// Those of the source.
+    fn load_entry(
+        &self,
+        key: &K,
+    ) -> impl Future<Output = Result<SourceEntry<V>, Self::Error>> + Send {
+        self.load(key).map_ok(SourceEntry::new)
+    }
+
     /// Writes the value of a key.
     ///
     /// # Errors
@@ -55,6 +68,34 @@ pub trait DataSource<K, V>: Send + Sync + 'static {
     fn in_doubt(error: &Self::Error) -> bool {
         let _ = error;
         false
+    }
+}
+
+/// Result of [`DataSource::load_entry`]: a value or "not found", and a limit for caching it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceEntry<V> {
+    pub(super) value: Option<V>,
+    pub(super) ttl_max: Option<Duration>,
+}
+
+impl<V> SourceEntry<V> {
+    /// Creates an entry with the usual time to live. `None`: the source has no value.
+    #[must_use]
+    pub fn new(value: Option<V>) -> Self {
+        Self { value, ttl_max: None }
+    }
+
+    /// Marks a result that may change without an invalidation. No level of any process serves it for longer
+    /// than this time, not even as a stale value. A cluster level rounds the time up to a millisecond.
+    #[must_use]
+    pub fn provisional(self, ttl_max: Duration) -> Self {
+        Self { ttl_max: Some(ttl_max), ..self }
+    }
+
+    /// Returns the value; `None` if the source has none.
+    #[must_use]
+    pub fn into_value(self) -> Option<V> {
+        self.value
     }
 }
 
@@ -168,7 +209,7 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
         };
         let key = K::to_key(key);
         let (source, source_key) = (Arc::clone(&self.source), key.clone());
-        let loader = move || async move { source.load(&source_key).await };
+        let loader = move || async move { source.load_entry(&source_key).await };
         self.cache.load_with_loader(&key, options, loader, stale).await
     }
 
