@@ -52,6 +52,9 @@
 //! Without a cluster level the same holds within the process: a change of a key invalidates its running load,
 //! under the lock that also guards the cached values.
 //!
+//! **Cancellation**: a write or an invalidation that has begun is completed, even if its future is dropped. See
+//! [`Cache::set`] and [`Cache::remove`].
+//!
 //! **Loads**: one at a time per key in this process, and with a cluster level in all processes. A loader that
 //! panics, fails or times out affects only the callers that waited for it. See [`Cache::get_or_load`].
 //!
@@ -68,6 +71,7 @@ mod breaker;
 mod builder;
 mod caller;
 mod cooldown;
+mod detached;
 mod error;
 mod event;
 mod filter;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::background::OwnedTask;
 use crate::command::SetOptions;
 use crate::node_connection::RequestDeadline;
 use crate::{Command, Config, Error, Value};
@@ -20,7 +20,7 @@ use tracking::TrackingHandler;
 #[derive(Clone)]
 pub struct Cluster {
     router: Arc<Router>,
-    _cancel_on_drop: Arc<DropGuard>,
+    _slot_map_task: Arc<OwnedTask>,
 }
 
 impl Cluster {
@@ -53,10 +53,16 @@ impl Cluster {
         let config = config.with_tls_connector()?;
         let router = Arc::new(Router::new(config, handler));
         router.refresh().await?;
-        let cancelled = CancellationToken::new();
-        let cancel_on_drop = Arc::new(cancelled.clone().drop_guard());
-        tokio::spawn(maintain_slot_map(Arc::clone(&router), cancelled));
-        Ok(Self { router, _cancel_on_drop: cancel_on_drop })
+        let maintained = Arc::clone(&router);
+        let task =
+            router.background.spawn_owned(move || maintain_slot_map(Arc::clone(&maintained)));
+        Ok(Self { router, _slot_map_task: Arc::new(task) })
+    }
+
+    /// The tasks that each request restarts if their runtime has ended.
+    #[cfg(feature = "cache")]
+    pub(crate) fn background(&self) -> &Arc<crate::background::Background> {
+        &self.router.background
     }
 
     /// The server that gets all requests, such as an any-key port; `None` if they are sent to the leaders of their slots.

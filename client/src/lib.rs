@@ -69,6 +69,7 @@
 //! - Implementations of `NearLevel` must rename `look`, `keep`, `remove_this`, `holds` and `tell_evictions` to `get`,
 //!   `insert`, `remove_if_same`, `usage` and `on_eviction`. Rename all five: a cache never calls `tell_evictions`.
 
+mod background;
 #[cfg(feature = "cache")]
 pub mod bloom;
 #[cfg(feature = "cache")]

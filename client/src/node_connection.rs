@@ -69,6 +69,22 @@ struct Live {
     answered_count: Arc<AtomicU64>,
 }
 
+/// Marks a connection as lost when its task ends.
+struct LostOnDrop {
+    connection_id: ConnectionId,
+    is_lost: Arc<AtomicBool>,
+    handler: Option<Arc<dyn TrackingHandler>>,
+}
+
+impl Drop for LostOnDrop {
+    fn drop(&mut self) {
+        self.is_lost.store(true, Ordering::Release);
+        if let Some(handler) = &self.handler {
+            handler.connection_lost(self.connection_id);
+        }
+    }
+}
+
 /// Start and deadline of a request. Every request needs them, so the clock is read only once.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestDeadline {
@@ -292,14 +308,15 @@ impl NodeConnection {
             lost: Arc::default(),
             answered_count: Arc::default(),
         };
-        let (is_lost, handler) = (Arc::clone(&live.lost), self.tracking_handler.clone());
-        // Ends with the connection, or when its last handle is dropped.
+        let lost = LostOnDrop {
+            connection_id,
+            is_lost: Arc::clone(&live.lost),
+            handler: self.tracking_handler.clone(),
+        };
+        // Ends with the connection, with its last handle, or with the runtime.
         tokio::spawn(async move {
             driver.await;
-            is_lost.store(true, Ordering::Release);
-            if let Some(handler) = handler {
-                handler.connection_lost(connection_id);
-            }
+            drop(lost);
         });
         self.select_database(&mut live).await?;
         self.enable_tracking(&mut live).await.map_err(OpenError::Other)?;

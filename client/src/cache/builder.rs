@@ -21,6 +21,7 @@ use super::settings::CacheSettings;
 use super::single_flight::SingleFlight;
 use super::tag_index::TagIndex;
 use super::{Cache, Key, memory_size};
+use crate::background::OwnedTask;
 use crate::bloom::{BloomGuard, FilterBackend, KeyGuard};
 use crate::codec::ValueFormat;
 use crate::level::near::{Moka, ThreadCached, Usage};
@@ -356,7 +357,7 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
             return Err(BuildError::Prefix(name));
         };
         let settings = self.settings;
-        let refreshes = RefreshRegistry::new(settings.refreshes_max);
+        let background = Arc::default();
         let events = Events::new(settings.events_max);
         if let Some(near) = &self.near {
             near.on_eviction(events.eviction_listener());
@@ -378,23 +379,29 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
             prefix,
             weigher: self.weigher.or(self.default_weigher),
             filter: self.filter,
-            pending: PendingInvalidations::new(settings.pending_invalidations_max),
+            pending: PendingInvalidations::new(settings.pending_invalidations_max, &background),
+            background,
             jitter: self.seed.map_or_else(Jitter::new, Jitter::with_seed),
             breaker: Breaker::new(settings.breaker),
             events,
             settings,
         };
-        for handler in self.handlers {
-            let (stats, near) = (Arc::clone(&levels.stats), levels.near.clone());
-            let usage = move || near.as_ref().map_or_else(Usage::default, |near| near.usage());
-            let cancelled = refreshes.ended.clone();
-            tokio::spawn(async move {
-                let reports = stats.report_to(&*handler, &usage);
-                let _result = cancelled.run_until_cancelled(reports).await;
-            });
-        }
+        let reports = self.handlers.into_iter().map(|handler| start_reports(&levels, handler));
+        let refreshes = RefreshRegistry::new(levels.settings.refreshes_max, reports.collect());
         Ok(Cache { single_flight: SingleFlight::new(levels), refreshes })
     }
+}
+
+fn start_reports<K: Key, V: Send + Sync + 'static>(
+    levels: &Levels<K, V>,
+    handler: Arc<dyn StatsHandler>,
+) -> OwnedTask {
+    let (stats, near) = (Arc::clone(&levels.stats), levels.near.clone());
+    let usage = move || near.as_ref().map_or_else(Usage::default, |near| near.usage());
+    levels.background.spawn_owned(move || {
+        let (stats, handler, usage) = (Arc::clone(&stats), Arc::clone(&handler), usage.clone());
+        async move { stats.report_to(&*handler, &usage).await }
+    })
 }
 
 impl<K: Key, V> fmt::Debug for Builder<K, V> {

@@ -10,17 +10,20 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::FutureExt as _;
+use futures_util::future::{OptionFuture, join_all};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
+use super::detached::DetachedWrites;
 use super::levels::LEVEL_TIMEOUT;
 use crate::Error;
+use crate::background::{Background, RestartHandle};
 use crate::level::ClusterLevel;
 
 /// Pause between two attempts without success; doubled each time.
@@ -34,7 +37,7 @@ const BATCH_COUNT: usize = 64;
 const RETRY_AFTER_DROP: Duration = Duration::from_secs(60);
 
 /// Target of an invalidation.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Target {
     /// The entry with this name.
     Key(Bytes),
@@ -42,9 +45,16 @@ pub(crate) enum Target {
     Tag(Bytes),
 }
 
+/// Position of a change among those of its cache, in the order in which they began.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ChangeNumber(u64);
+
 /// Unconfirmed invalidations of one cache.
 #[derive(Debug)]
 pub(crate) struct PendingInvalidations {
+    pub(crate) detached: Arc<DetachedWrites>,
+    background: Arc<Background>,
+    changes_count: AtomicU64,
     queue: Mutex<Queue>,
     /// Readable without the lock, because each read checks it.
     count: AtomicUsize,
@@ -55,17 +65,27 @@ pub(crate) struct PendingInvalidations {
 
 #[derive(Debug, Default)]
 struct Queue {
-    numbers: HashMap<Target, u64>,
+    targets: HashMap<Target, Queued>,
     /// The oldest first. A failed invalidation moves to the end, so that an unavailable partition does not
     /// delay others.
     order: BTreeMap<u64, Target>,
     next: u64,
-    is_sending: bool,
+    sender: Option<RestartHandle>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Queued {
+    position: u64,
+    /// The latest change that needs the invalidation.
+    number: ChangeNumber,
 }
 
 impl PendingInvalidations {
-    pub(crate) fn new(count_max: usize) -> Arc<Self> {
+    pub(crate) fn new(count_max: usize, background: &Arc<Background>) -> Arc<Self> {
         Arc::new(Self {
+            detached: Arc::default(),
+            background: Arc::clone(background),
+            changes_count: AtomicU64::new(0),
             queue: Mutex::default(),
             count: AtomicUsize::new(0),
             count_max,
@@ -74,45 +94,63 @@ impl PendingInvalidations {
     }
 
     pub(crate) fn count(&self) -> usize {
+        self.background.resume();
         self.count.load(Ordering::Acquire)
     }
 
     /// Returns true if the value of this name in the level is known to be invalid.
     pub(crate) fn has_key(&self, name: &Bytes) -> bool {
-        self.count() > 0 && self.queue.lock().numbers.contains_key(&Target::Key(name.clone()))
+        self.count() > 0 && self.queue.lock().targets.contains_key(&Target::Key(name.clone()))
     }
 
-    /// Sends invalidations in the background until they are confirmed.
-    pub(crate) fn add(self: &Arc<Self>, level: &Arc<dyn ClusterLevel>, targets: Vec<Target>) {
+    /// Returns the number of a change that begins now.
+    pub(crate) fn next_number(&self) -> ChangeNumber {
+        ChangeNumber(self.changes_count.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Sends an invalidation in the background until it is confirmed.
+    pub(crate) fn add(
+        self: &Arc<Self>,
+        level: &Arc<dyn ClusterLevel>,
+        target: Target,
+        number: ChangeNumber,
+    ) {
         if self.count_max == 0 {
             return;
         }
         let mut queue = self.queue.lock();
-        for target in targets {
-            if let Some(&number) = queue.numbers.get(&target) {
-                // An attempt in flight may have been sent before this change.
-                queue.move_to_end(number);
-                continue;
-            }
-            if queue.numbers.len() >= self.count_max {
-                tracing::warn!(
-                    pending = queue.numbers.len(),
-                    "invalidation not confirmed and not retried: too many are pending"
-                );
-                break;
-            }
-            queue.push(target);
+        if let Some(queued) = queue.targets.get_mut(&target) {
+            queued.number = queued.number.max(number);
+            return;
         }
-        self.count.store(queue.numbers.len(), Ordering::Release);
-        if !queue.numbers.is_empty() && !std::mem::replace(&mut queue.is_sending, true) {
-            tokio::spawn(Arc::clone(self).send_all(Arc::clone(level)));
+        if queue.targets.len() >= self.count_max {
+            tracing::warn!(
+                pending = queue.targets.len(),
+                "invalidation not confirmed and not retried: too many are pending"
+            );
+            return;
         }
+        queue.push(target, number);
+        self.count.store(queue.targets.len(), Ordering::Release);
+        queue.sender.get_or_insert_with(|| {
+            let (pending, level) = (Arc::downgrade(self), Arc::clone(level));
+            self.background.spawn(move || {
+                let sent = pending.upgrade().map(|pending| pending.send_all(Arc::clone(&level)));
+                OptionFuture::from(sent).map(drop)
+            })
+        });
     }
 
-    /// Removes a pending invalidation after a later write has replaced the value.
-    pub(crate) fn remove_key(&self, name: &Bytes) {
-        if self.count() > 0 {
-            self.confirm(&Target::Key(name.clone()), None);
+    /// Records that a change has removed or replaced the target. This completes only invalidations that began earlier.
+    pub(crate) fn confirm(&self, target: &Target, number: ChangeNumber) {
+        if self.count() == 0 {
+            return;
+        }
+        let mut queue = self.queue.lock();
+        if let Some(&queued) = queue.targets.get(target).filter(|queued| queued.number <= number) {
+            queue.targets.remove(target);
+            queue.order.remove(&queued.position);
+            self.count.store(queue.targets.len(), Ordering::Release);
         }
     }
 
@@ -136,21 +174,24 @@ impl PendingInvalidations {
                 return;
             }
             let batch = self.batch();
-            let requests = batch.iter().map(|(_, target)| send(&*level, target));
+            let requests = batch.iter().map(|(number, target)| async {
+                self.detached.wait_for(target, *number).await;
+                send(&*level, target).await
+            });
             let mut has_progress = false;
             for ((number, target), result) in batch.iter().zip(join_all(requests).await) {
                 match result {
                     Ok(()) => {
-                        self.confirm(target, Some(*number));
+                        self.confirm(target, *number);
                         has_progress = true;
                     }
                     Err(error) if error.is_permission_denied() => {
                         tracing::warn!(%error, "invalidation not permitted, and not retried");
-                        self.confirm(target, Some(*number));
+                        self.confirm(target, *number);
                     }
                     Err(error) => {
                         tracing::debug!(%error, "invalidation retry failed");
-                        self.queue.lock().move_to_end(*number);
+                        self.queue.lock().move_to_end(target);
                     }
                 }
             }
@@ -159,44 +200,36 @@ impl PendingInvalidations {
                 self.level_recovered.notify_one();
             }
         }
-        tracing::info!("all pending invalidations result");
+        tracing::info!("all pending invalidations confirmed");
     }
 
-    fn batch(&self) -> Vec<(u64, Target)> {
+    fn batch(&self) -> Vec<(ChangeNumber, Target)> {
         let queue = self.queue.lock();
-        let oldest = queue.order.iter().take(BATCH_COUNT);
-        oldest.map(|(number, target)| (*number, target.clone())).collect()
+        let oldest = queue.order.values().take(BATCH_COUNT);
+        oldest.map(|target| (queue.targets[target].number, target.clone())).collect()
     }
 
     /// Returns true if nothing is pending. The next invalidation then starts a new task.
     fn is_done(&self) -> bool {
         let mut queue = self.queue.lock();
-        queue.is_sending = !queue.numbers.is_empty();
-        !queue.is_sending
-    }
-
-    /// Removes an invalidation; with a number, only if it was not added again since then.
-    fn confirm(&self, target: &Target, number: Option<u64>) {
-        let mut queue = self.queue.lock();
-        let current = queue.numbers.get(target).copied();
-        if let Some(current) = current.filter(|current| number.is_none_or(|it| it == *current)) {
-            queue.numbers.remove(target);
-            queue.order.remove(&current);
-            self.count.store(queue.numbers.len(), Ordering::Release);
+        if queue.targets.is_empty() {
+            queue.sender = None;
         }
+        queue.sender.is_none()
     }
 }
 
 impl Queue {
-    fn push(&mut self, target: Target) {
+    fn push(&mut self, target: Target, number: ChangeNumber) {
         self.next += 1;
-        self.numbers.insert(target.clone(), self.next);
+        self.targets.insert(target.clone(), Queued { position: self.next, number });
         self.order.insert(self.next, target);
     }
 
-    fn move_to_end(&mut self, number: u64) {
-        if let Some(target) = self.order.remove(&number) {
-            self.push(target);
+    fn move_to_end(&mut self, target: &Target) {
+        if let Some(&Queued { position, number }) = self.targets.get(target) {
+            self.order.remove(&position);
+            self.push(target.clone(), number);
         }
     }
 }

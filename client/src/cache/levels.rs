@@ -16,13 +16,14 @@ use super::cooldown::Cooldowns;
 use super::event::Events;
 use super::filter::AbsenceFilter;
 use super::inflight::{InflightReads, ReadTicket};
-use super::invalidation_retry::{PendingInvalidations, Target};
+use super::invalidation_retry::PendingInvalidations;
 use super::jitter::Jitter;
 use super::key::{LookupBy, Prefix, key_for};
 use super::options::EntryLifetime;
 use super::settings::{CacheSettings, EntryTimes};
 use super::tag_index::TagIndex;
 use super::{Key, SourceEntry, memory_size};
+use crate::background::Background;
 use crate::codec::ValueFormat;
 use crate::level::near::{Validity, moment_after};
 use crate::level::{
@@ -31,6 +32,7 @@ use crate::level::{
 use crate::stats::Stats;
 use crate::{Clock, Error};
 
+mod change;
 mod lookup;
 
 pub(crate) use lookup::CacheLookup;
@@ -64,6 +66,8 @@ pub(crate) struct Levels<K: Key, V> {
     pub(crate) events: Events<K>,
     /// Invalidations that the cluster level did not confirm.
     pub(crate) pending: Arc<PendingInvalidations>,
+    /// Resumed by misses, writes and lookups, but not by near hits.
+    pub(crate) background: Arc<Background>,
     /// Detects keys that do not exist in the source.
     pub(crate) filter: Option<Arc<dyn AbsenceFilter>>,
 }
@@ -103,6 +107,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
 
     /// Counts a read without a value in any level.
     pub(crate) fn count_miss(&self) {
+        self.background.resume();
         if self.cluster.is_some() {
             self.stats.miss_cluster();
         }
@@ -115,6 +120,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         now: MonotonicNanos,
         call: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
+        self.background.resume();
         if !self.breaker.allows_call(now) {
             let reason = "not sent: the cluster repeatedly did not respond";
             return Err(Error::NotDone(reason.to_owned()));
@@ -247,47 +253,6 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         }
     }
 
-    /// Removes the value of a key from the cluster level and the near level. If the cluster level does not
-    /// confirm it, the removal is retried in the background.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub(crate) async fn remove(&self, key: &K) -> Result<bool, Error> {
-        let Some(cluster) = &self.cluster else {
-            let current = self.get_near(key);
-            self.invalidate_near(key);
-            return Ok(current.is_some_and(|cached| cached.value.is_some()));
-        };
-        let name = self.prefix.name(key);
-        let removed = self.write_cluster(cluster.level.remove(&name)).await;
-        match &removed {
-            Ok(_) | Err(Error::BadReply(_)) => self.pending.remove_key(&name),
-            Err(error) if error.is_permission_denied() => {}
-            Err(_) => self.pending.add(&cluster.level, vec![Target::Key(name)]),
-        }
-        self.invalidate_near(key);
-        removed
-    }
-
-    /// Invalidates all entries with one of these tags. If the level does not confirm it, the invalidation is
-    /// retried in the background.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub(crate) async fn invalidate_tags(
-        &self,
-        cluster: &ClusterTier<V>,
-        tags: &[Bytes],
-    ) -> Result<(), Error> {
-        let result = self.write_cluster(cluster.level.invalidate_tags(tags)).await;
-        if !matches!(result, Ok(()) | Err(Error::BadReply(_)))
-            && !result.as_ref().is_err_and(Error::is_permission_denied)
-        {
-            self.pending.add(&cluster.level, tags.iter().cloned().map(Target::Tag).collect());
-        }
-        result
-    }
-
     /// Returns true if the negative cache of the filter has a valid entry for the key: the source does not
     /// have it.
     pub(crate) fn is_known_absent<Q: ?Sized>(&self, key: &Q) -> bool
@@ -340,6 +305,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
     }
 
     pub(crate) fn new_cached(&self, key: &K, value: Option<V>, times: EntryTimes) -> CachedRef<V> {
+        self.background.resume();
         let now = Clock::new().now();
         // With a cluster level, the near level caches only values read from there.
         let weight = if self.cluster.is_some() { 0 } else { self.weight(key, value.as_ref(), 0) };

@@ -24,6 +24,7 @@ use super::options::{LoadOptions, Ttl};
 use super::single_flight::{Loader, SingleFlight};
 use super::{Cache, Cached, Key, SourceEntry};
 use crate::Clock;
+use crate::background::{OwnedTask, RestartHandle};
 use crate::level::CachedRef;
 use crate::level::MonotonicNanos;
 
@@ -79,7 +80,9 @@ pub(crate) struct RefreshRegistry<K> {
     count: AtomicUsize,
     /// Limits the number of concurrent refreshes.
     permits: Arc<Semaphore>,
-    pub(crate) ended: CancellationToken,
+    /// Reports of statistics, which also end with the last handle of the cache.
+    _reports: Vec<OwnedTask>,
+    ended: CancellationToken,
     _cancel_on_drop: DropGuard,
 }
 
@@ -88,10 +91,11 @@ pub(crate) struct RefreshRegistry<K> {
 struct Registration {
     number: u64,
     last_read_at: AtomicU64,
+    _task: RestartHandle,
 }
 
 impl<K: Key> RefreshRegistry<K> {
-    pub(crate) fn new(refreshes_max: usize) -> Arc<Self> {
+    pub(crate) fn new(refreshes_max: usize, reports: Vec<OwnedTask>) -> Arc<Self> {
         let cancelled = CancellationToken::new();
         Arc::new(Self {
             registered: RwLock::default(),
@@ -100,6 +104,7 @@ impl<K: Key> RefreshRegistry<K> {
             permits: Arc::new(Semaphore::new(refreshes_max)),
             _cancel_on_drop: cancelled.clone().drop_guard(),
             ended: cancelled,
+            _reports: reports,
         })
     }
 
@@ -116,19 +121,21 @@ impl<K: Key> RefreshRegistry<K> {
         }
     }
 
-    /// Registers a key and returns the registration number. If the key is registered already, it updates the
-    /// time of the last read and returns `None`.
-    fn register(&self, key: &K) -> Option<u64> {
+    /// Registers a key and starts its task with the registration number. If the key is registered already, it
+    /// only updates the time of the last read.
+    fn register(&self, key: &K, start: impl FnOnce(u64) -> RestartHandle) {
         let mut registered = self.registered.write();
         let now = Clock::new().now().nanos();
         if let Some(registration) = registered.get(key) {
             registration.last_read_at.store(now, Ordering::Relaxed);
-            return None;
+            return;
         }
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
-        registered.insert(key.clone(), Registration { number, last_read_at: AtomicU64::new(now) });
+        registered.insert(
+            key.clone(),
+            Registration { number, last_read_at: AtomicU64::new(now), _task: start(number) },
+        );
         self.count.store(registered.len(), Ordering::Relaxed);
-        Some(number)
     }
 
     /// Returns true if the registration no longer exists. Removes it first if the key was not read for this
@@ -235,8 +242,9 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
             })
         });
         let cached = self.get_near::<K>(key);
-        if let Some(registration) = self.refreshes.register(key) {
-            let task = RefreshTask {
+        self.levels().background.resume();
+        self.refreshes.register(key, |registration| {
+            let task = Arc::new(RefreshTask {
                 registration,
                 single_flight: Arc::downgrade(&self.single_flight),
                 refreshes: Arc::downgrade(&self.refreshes),
@@ -245,11 +253,13 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
                 idle,
                 options: Arc::clone(&options),
                 new_loader: Arc::clone(&new_loader),
-            };
-            tokio::spawn(
-                task.run(self.refreshes.ended.clone(), Arc::clone(&self.refreshes.permits)),
-            );
-        }
+            });
+            let (ended, permits) =
+                (self.refreshes.ended.clone(), Arc::clone(&self.refreshes.permits));
+            self.levels()
+                .background
+                .spawn(move || Arc::clone(&task).run(ended.clone(), Arc::clone(&permits)))
+        });
         match cached {
             Some(cached) if Clock::new().now() < cached.soft => Ok(Cached::of(cached)),
             stale => self.load(key, options, new_loader(), stale).await,
@@ -279,7 +289,7 @@ struct RefreshTask<K: Key, V: Send + Sync + 'static> {
 }
 
 impl<K: Key, V: Send + Sync + 'static> RefreshTask<K, V> {
-    async fn run(self, cancelled: CancellationToken, permits: Arc<Semaphore>) {
+    async fn run(self: Arc<Self>, cancelled: CancellationToken, permits: Arc<Semaphore>) {
         loop {
             let step = async {
                 let pause = {

@@ -86,7 +86,7 @@ impl<V> SourceEntry<V> {
     }
 
     /// Marks a result that may change without an invalidation. No level of any process serves it for longer
-    /// than this time, not even as a stale value. A cluster level rounds the time up to a millisecond.
+    /// than this time, not even as a stale value. The minimum in a cluster level is 1 ms.
     #[must_use]
     pub fn provisional(self, ttl_max: Duration) -> Self {
         Self { ttl_max: Some(ttl_max), ..self }
@@ -258,7 +258,9 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
         let cache = self.clone();
         let task = tokio::spawn(async move {
             let write = std::panic::AssertUnwindSafe(write).catch_unwind();
+            let interrupted = RemoveOnDrop { cache: &cache.cache, key: &key };
             let result = cache.cache.stats().timed(SourceCall::Write, write).await;
+            std::mem::forget(interrupted);
             cache.finish_write(&key, result, after).await
         });
         // A level panicked, or the runtime stopped, after the source write.
@@ -302,5 +304,17 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
 impl<K: Key, V: Send + Sync + 'static, S> Clone for SourcedCache<K, V, S> {
     fn clone(&self) -> Self {
         Self { cache: self.cache.clone(), source: Arc::clone(&self.source) }
+    }
+}
+
+/// Queues the removal of a key if the runtime ends during a write to the source.
+struct RemoveOnDrop<'a, K: Key, V: Send + Sync + 'static> {
+    cache: &'a Cache<K, V>,
+    key: &'a K,
+}
+
+impl<K: Key, V: Send + Sync + 'static> Drop for RemoveOnDrop<'_, K, V> {
+    fn drop(&mut self) {
+        drop(self.cache.levels().remove(self.key));
     }
 }

@@ -5,11 +5,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
+use futures_util::TryFutureExt as _;
 use futures_util::future::join_all;
 
 use super::error::WriteError;
 use super::event::EventKind;
+use super::invalidation_retry::Target;
 use super::key::{LookupBy, key_for};
 use super::levels::{ClusterTier, entry};
 use super::options::{Condition, EntryLifetime, PutOptions};
@@ -22,6 +23,9 @@ const ATTEMPTS_COUNT_MAX: u32 = 32;
 
 impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// Sets the value of a key, with the time to live of the cache.
+    ///
+    /// **If the future is dropped** after its first poll, the write continues, and later writes of the key by
+    /// this cache wait for it. It is never repeated: if it then fails, the key is [removed](Self::remove).
     ///
     /// # Errors
     /// See [`WriteError`]: it shows if nothing was written or if the outcome is unknown.
@@ -75,7 +79,7 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
                     Condition::Absent => SetCondition::Absent,
                     Condition::Present => SetCondition::Present,
                 };
-                self.write_cluster(cluster, key, &value, &condition, &options.lifetime).await?
+                self.write_cluster(cluster, key, &value, condition, &options.lifetime).await?
             }
         };
         if is_written {
@@ -96,26 +100,27 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
             return set.collect();
         };
         let (mut outcomes, mut entries) = (Vec::with_capacity(pairs.len()), Vec::new());
+        let mut keys = Vec::new();
         for (key, value) in &pairs {
             let encoded = cluster.format.encode(value);
             outcomes.push(encoded.map_err(WriteError::Codec).map(|bytes| {
                 let times = self.levels().times(Some(value), &lifetime);
                 let name = self.levels().prefix.name(key);
+                keys.push(key.clone());
                 entries.push((name, entry(Content::Value(bytes), times, &lifetime)));
             }));
         }
-        let all = cluster.level.set_many(&entries).map(Ok);
-        let set = self.levels().write_cluster(all).await;
-        let mut set = set.unwrap_or_else(|error| vec![Err(error); entries.len()]).into_iter();
-        for ((key, _), outcome) in pairs.iter().zip(&mut outcomes) {
-            if outcome.is_err() {
-                continue;
-            }
-            self.levels().invalidate_near(key);
-            let no_result = || Err(Error::BadReply("fewer outcomes than keys".to_owned()));
-            *outcome = set.next().unwrap_or_else(no_result).map_err(WriteError::Cluster);
+        let targets = entries.iter().map(|(name, _)| Target::Key(name.clone())).collect();
+        let (shared, level) = (Arc::clone(&self.single_flight), Arc::clone(&cluster.level));
+        let pending = &self.levels().pending;
+        let write = pending.detached.run(pending.next_number(), targets, |call| async move {
+            shared.levels.set_many(&*level, &keys, &entries, &call).await
+        });
+        let results = write.await;
+        let sent = pairs.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.is_ok());
+        for (((key, _), outcome), result) in sent.zip(results) {
+            *outcome = result.map_err(WriteError::Cluster);
             if outcome.is_ok() {
-                self.levels().pending.remove_key(&self.levels().prefix.name(key));
                 self.levels().events.emit(EventKind::SetByMany, || key.clone());
             }
         }
@@ -133,6 +138,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// [builder](super::Builder::pending_invalidations_max). A late removal may remove a newer value, which
     /// is then loaded again.
     ///
+    /// The same holds if the future is dropped after its first poll, for example by a timeout.
+    ///
     /// # Errors
     /// See [`Error`].
     pub async fn remove<Q>(&self, key: &Q) -> Result<bool, Error>
@@ -140,18 +147,23 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         K: LookupBy<Q>,
         Q: Sync + ?Sized,
     {
-        let key = &*key_for::<K, Q>(key);
-        let removed = self.levels().remove(key).await;
-        if removed.is_ok() {
-            self.levels().events.emit(EventKind::Delete, || key.clone());
-        }
-        removed
+        self.begin_removal(&key_for::<K, Q>(key)).await
     }
 
-    /// Number of removals and tag invalidations that the cluster has not confirmed yet; see [`Self::remove`].
+    fn begin_removal<'a>(
+        &'a self,
+        key: &'a K,
+    ) -> impl Future<Output = Result<bool, Error>> + Send + 'a {
+        let emit = |_: &bool| self.levels().events.emit(EventKind::Delete, || key.clone());
+        self.levels().remove(key).inspect_ok(emit)
+    }
+
+    /// Number of removals, tag invalidations and dropped writes that the cluster has not confirmed yet; see
+    /// [`Self::remove`].
     #[must_use]
     pub fn pending_invalidations(&self) -> usize {
-        self.levels().pending.count()
+        let pending = &self.levels().pending;
+        pending.detached.count() + pending.count()
     }
 
     /// Removes a key from the near level of this process. Without a cluster level, this removes the key.
@@ -169,18 +181,11 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// See [`Error`]: some values may still be served. The invalidation is retried in the background, as in
     /// [`Self::remove`].
     pub async fn invalidate_tag(&self, tag: impl Into<Bytes>) -> Result<(), Error> {
-        let tags = [tag.into()];
+        let tag = tag.into();
         if let Some(cluster) = &self.levels().cluster {
-            let is_written = self.levels().invalidate_tags(cluster, &tags).await;
-            // Only the cluster level has the list of keys with this tag, and its invalidations arrive later.
-            // Until then this process would still serve the values that it has just invalidated.
-            self.levels().inflight.invalidate_all();
-            if let Some(near) = &self.levels().near {
-                near.clear();
-            }
-            return is_written;
+            return self.levels().invalidate_tag(cluster, tag).await;
         }
-        for key in self.levels().tag_index.invalidate(&tags) {
+        for key in self.levels().tag_index.invalidate(&[tag]) {
             self.levels().invalidate_near(&key);
             self.levels().events.emit(EventKind::Delete, || key);
         }
@@ -251,7 +256,7 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
                 return Ok(false);
             }
             let condition = SetCondition::Equal(stored.bytes);
-            if self.write_cluster(cluster, key, new, &condition, &EntryLifetime::default()).await? {
+            if self.write_cluster(cluster, key, new, condition, &EntryLifetime::default()).await? {
                 return Ok(true);
             }
         }
@@ -304,7 +309,7 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
                 None => self.replace_near(key, current.as_ref(), &cached),
                 Some(cluster) => {
                     let new = cached.value.as_ref().expect("created with a value");
-                    self.write_cluster(cluster, key, new, &condition, &lifetime).await?
+                    self.write_cluster(cluster, key, new, condition, &lifetime).await?
                 }
             };
             if is_written {
@@ -337,18 +342,21 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         cluster: &ClusterTier<V>,
         key: &K,
         value: &V,
-        condition: &SetCondition,
+        condition: SetCondition,
         lifetime: &EntryLifetime,
     ) -> Result<bool, WriteError> {
         let content = Content::Value(cluster.format.encode(value)?);
         let entry = entry(content, self.levels().times(Some(value), lifetime), lifetime);
         let name = self.levels().prefix.name(key);
-        let set = self.levels().write_cluster(cluster.level.set(&name, &entry, condition)).await;
-        if set == Ok(true) {
-            self.levels().pending.remove_key(&name);
-        }
-        self.levels().invalidate_near(key);
-        Ok(set?)
+        let tags = lifetime.tags.iter().cloned().map(Target::Tag);
+        let targets = tags.chain([Target::Key(name.clone())]).collect();
+        let (shared, level) = (Arc::clone(&self.single_flight), Arc::clone(&cluster.level));
+        let key = key.clone();
+        let pending = &self.levels().pending;
+        let write = pending.detached.run(pending.next_number(), targets, |call| async move {
+            shared.levels.set(&*level, &key, &(name, entry), &condition, &call).await
+        });
+        Ok(write.await?)
     }
 
     /// Without a cluster level: computes and stores a new value under the lock.
@@ -400,7 +408,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
 
     /// Removes several keys, each as in [`Self::remove`]; returns the results in their order.
     pub async fn remove_many(&self, keys: &[K]) -> Vec<Result<bool, Error>> {
-        join_all(keys.iter().map(|key| self.remove(key))).await
+        // All removals begin now: `join_all` may yield before it has polled each of them.
+        join_all(keys.iter().map(|key| self.begin_removal(key))).await
     }
 }
 

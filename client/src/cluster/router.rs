@@ -13,10 +13,10 @@ use parking_lot::{Mutex, RwLock};
 use scatterhoard_slots::Slot;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
-use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
 use super::tracking::{ConnectionId, Reply, TrackingHandler};
+use crate::background::Background;
 use crate::command::Effect;
 use crate::node_connection::{NodeConnection, RequestDeadline, SendOutcome};
 use crate::topology::SlotMap;
@@ -41,6 +41,7 @@ const FAILOVER_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Connections to the nodes, and the leader of each slot. Shared by all clones of a client.
 pub(super) struct Router {
+    pub(super) background: Arc<Background>,
     config: Arc<Config>,
     tracking_handler: Option<Arc<dyn TrackingHandler>>,
     slot_map: RwLock<SlotMap>,
@@ -69,34 +70,29 @@ enum Verdict {
     Final(Error),
 }
 
-/// Fetches the slot map when it may be outdated or exceeds its maximum age, until the last handle is dropped.
-pub(super) async fn maintain_slot_map(router: Arc<Router>, ended: CancellationToken) {
+/// Fetches the slot map when it may be outdated or exceeds its maximum age.
+pub(super) async fn maintain_slot_map(router: Arc<Router>) {
     let mut is_reachable = true;
     loop {
         tokio::select! {
             biased;
-            () = ended.cancelled() => return,
             () = router.refresh_needed.notified() => sleep(REFRESH_DELAY).await,
             () = sleep(router.config.map_max_age) => {}
         }
-        tokio::select! {
-            biased;
-            () = ended.cancelled() => return,
-            refreshed = router.refresh() => match refreshed {
-                Ok(()) => {
-                    if !std::mem::replace(&mut is_reachable, true) {
-                        warn!("cluster reachable again");
-                    }
+        match router.refresh().await {
+            Ok(()) => {
+                if !std::mem::replace(&mut is_reachable, true) {
+                    warn!("cluster reachable again");
                 }
-                Err(error) => {
-                    if std::mem::replace(&mut is_reachable, false) {
-                        warn!(%error, "no cluster node reachable");
-                    }
-                    // Requests return this error themselves.
-                    if !error.is_permission_denied() {
-                        sleep(RETRY_DELAY).await;
-                        router.refresh_needed.notify_one();
-                    }
+            }
+            Err(error) => {
+                if std::mem::replace(&mut is_reachable, false) {
+                    warn!(%error, "no cluster node reachable");
+                }
+                // Requests return this error themselves.
+                if !error.is_permission_denied() {
+                    sleep(RETRY_DELAY).await;
+                    router.refresh_needed.notify_one();
                 }
             }
         }
@@ -106,6 +102,7 @@ pub(super) async fn maintain_slot_map(router: Arc<Router>, ended: CancellationTo
 impl Router {
     pub(super) fn new(config: Config, tracking_handler: Option<Arc<dyn TrackingHandler>>) -> Self {
         Self {
+            background: Arc::default(),
             config: Arc::new(config),
             tracking_handler,
             slot_map: RwLock::new(SlotMap::empty()),
@@ -384,6 +381,7 @@ impl Router {
     }
 
     pub(super) fn connection(&self, node: &NodeAddr) -> Arc<NodeConnection> {
+        self.background.resume();
         let mut links = self.connections.lock();
         let new = || {
             let handler = self.tracking_handler.clone();

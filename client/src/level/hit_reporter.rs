@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use scatterhoard_near::HitLog;
 use tokio::sync::Notify;
 use tokio::time::sleep;
-use tokio_util::task::AbortOnDropHandle;
 
 use super::Validator;
+use crate::background::OwnedTask;
 use crate::node_connection::{NodeConnection, RequestDeadline, SendOutcome};
 use crate::{Cluster, Error, NodeAddr, Value};
 
@@ -32,7 +33,7 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug)]
 pub struct HitReporter {
     hits: Arc<Hits>,
-    _task: AbortOnDropHandle<()>,
+    _task: OwnedTask,
 }
 
 #[derive(Debug)]
@@ -51,15 +52,18 @@ struct Link {
 impl HitReporter {
     /// Starts to report to the servers of this cluster. `extend` may add keys to each report: those on which the reported
     /// entries depend.
-    ///
-    /// # Panics
-    /// Outside a Tokio runtime.
     #[must_use]
     pub fn start(cluster: &Cluster, extend: impl Fn(&mut Vec<Bytes>) + Send + 'static) -> Self {
         let hits =
             Arc::new(Hits { log: HitLog::new(KEYS_COUNT_MAX), round_started: Notify::new() });
-        let task = tokio::spawn(send_reports(Arc::clone(&hits), cluster.clone(), extend));
-        Self { hits, _task: AbortOnDropHandle::new(task) }
+        let (reported, servers) = (Arc::clone(&hits), cluster.clone());
+        // The function need not be `Sync`.
+        let extend = Arc::new(Mutex::new(extend));
+        let task = cluster.background().spawn_owned(move || {
+            let extend = Arc::clone(&extend);
+            send_reports(Arc::clone(&reported), servers.clone(), move |keys| extend.lock()(keys))
+        });
+        Self { hits, _task: task }
     }
 
     /// See [`ClusterLevel::record_hit`](super::ClusterLevel::record_hit).

@@ -10,9 +10,9 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
-use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{FreshnessMap, SentProbe};
+use crate::background::OwnedTask;
 use crate::tracking::Reply;
 use crate::{Clock, Cluster, Command, Error, NodeAddr};
 
@@ -85,7 +85,7 @@ pub struct ProbeReply {
 /// Sends probes in the background until it is dropped.
 #[derive(Debug)]
 pub struct ProbeTask {
-    _cancel_on_drop: DropGuard,
+    _task: OwnedTask,
 }
 
 impl FreshnessMap {
@@ -103,14 +103,13 @@ impl FreshnessMap {
         P: Future<Output = ()> + Send + 'static,
     {
         join_all(cluster.nodes().into_iter().map(&probe)).await;
-        let cancelled = CancellationToken::new();
-        let task = ProbeTask { _cancel_on_drop: cancelled.clone().drop_guard() };
-        let (freshness, cluster) = (Arc::clone(self), cluster.clone());
-        tokio::spawn(async move {
-            let probes = freshness.probe_while_used(&cluster, probe);
-            let _end = cancelled.run_until_cancelled(probes).await;
+        let (freshness, probed, probe) = (Arc::clone(self), cluster.clone(), Arc::new(probe));
+        let task = cluster.background().spawn_owned(move || {
+            let (freshness, probed, probe) =
+                (Arc::clone(&freshness), probed.clone(), Arc::clone(&probe));
+            async move { freshness.probe_while_used(&probed, |node| probe(node)).await }
         });
-        task
+        ProbeTask { _task: task }
     }
 
     /// Sends this command to a node as a probe: a command that the node answers after all earlier invalidations.

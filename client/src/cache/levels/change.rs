@@ -1,0 +1,177 @@
+//! Changes of the cluster level. **An invalidation that has begun is completed**, even if its caller is dropped.
+//!
+//! Each change holds a [`Change`] while it runs. If it ends without an answer, the guard queues an invalidation
+//! for [retries](crate::cache::invalidation_retry). A write is never retried, but it
+//! [continues without its caller](crate::cache::detached).
+
+use bytes::Bytes;
+
+use super::{ClusterTier, Levels};
+use crate::Error;
+use crate::cache::Key;
+use crate::cache::detached::WriteCall;
+use crate::cache::invalidation_retry::{ChangeNumber, Target};
+use crate::level::{ClusterLevel, Entry, SetCondition};
+
+/// A change in progress. Invalidates the near level when it is dropped.
+struct Change<'a, K: Key, V: Send + Sync + 'static> {
+    levels: &'a Levels<K, V>,
+    /// `None` for a tag.
+    key: Option<&'a K>,
+    target: Target,
+    number: ChangeNumber,
+    /// True if the target must be invalidated in the background.
+    needs_retry: bool,
+}
+
+impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
+    /// Removes the value of a key from all levels. The removal begins with this call, not with the first poll.
+    /// If the cluster level does not confirm it, it is retried in the background.
+    pub(crate) fn remove<'a>(
+        &'a self,
+        key: &'a K,
+    ) -> impl Future<Output = Result<bool, Error>> + Send + 'a {
+        let name = self.prefix.name(key);
+        let change = self.begin(Some(key), Target::Key(name.clone()), self.pending.next_number());
+        async move {
+            match &self.cluster {
+                Some(cluster) => {
+                    change.invalidate(async { cluster.level.remove(&name).await }).await
+                }
+                None => Ok(self.get_near(key).is_some_and(|cached| cached.value.is_some())),
+            }
+        }
+    }
+
+    /// Invalidates all entries with this tag, with retries as in [`Self::remove`].
+    pub(crate) async fn invalidate_tag(
+        &self,
+        cluster: &ClusterTier<V>,
+        tag: Bytes,
+    ) -> Result<(), Error> {
+        let change = self.begin(None, Target::Tag(tag.clone()), self.pending.next_number());
+        change.invalidate(async { cluster.level.invalidate_tags(&[tag]).await }).await
+    }
+
+    /// Sets a key. Returns true if the condition was met.
+    pub(crate) async fn set(
+        &self,
+        level: &dyn ClusterLevel,
+        key: &K,
+        (name, entry): &(Bytes, Entry),
+        condition: &SetCondition,
+        call: &WriteCall,
+    ) -> Result<bool, Error> {
+        let mut change = self.begin(Some(key), Target::Key(name.clone()), call.number);
+        change.needs_retry = match condition {
+            SetCondition::Always | SetCondition::Present => true,
+            // The stored value may be one that this write must leave.
+            SetCondition::Absent | SetCondition::Equal(_) => false,
+        };
+        let request = async {
+            change.wait_for_turn().await;
+            level.set(name, entry, condition).await
+        };
+        let result = self.write_cluster(request).await;
+        change.end_write(result.as_ref().copied(), call);
+        result
+    }
+
+    /// Sets each key to the entry at its position, with results in their order.
+    pub(crate) async fn set_many(
+        &self,
+        level: &dyn ClusterLevel,
+        keys: &[K],
+        entries: &[(Bytes, Entry)],
+        call: &WriteCall,
+    ) -> Vec<Result<(), Error>> {
+        let mut changes = Vec::with_capacity(keys.len());
+        for (key, (name, _)) in keys.iter().zip(entries) {
+            changes.push(self.begin(Some(key), Target::Key(name.clone()), call.number));
+        }
+        let request = async {
+            for change in &changes {
+                change.wait_for_turn().await;
+            }
+            Ok(level.set_many(entries).await)
+        };
+        let results = self.write_cluster(request).await;
+        let mut results = results.unwrap_or_else(|error| vec![Err(error); keys.len()]);
+        results.resize_with(keys.len(), || {
+            Err(Error::BadReply("fewer outcomes than keys".to_owned()))
+        });
+        for (change, result) in changes.into_iter().zip(&results) {
+            change.end_write(result.as_ref().map(|()| true), call);
+        }
+        results
+    }
+
+    /// Removes all values from the near level, and invalidates all in-flight reads.
+    pub(super) fn clear_near(&self) {
+        self.inflight.invalidate_all();
+        if let Some(near) = &self.near {
+            near.clear();
+        }
+    }
+
+    fn begin<'a>(
+        &'a self,
+        key: Option<&'a K>,
+        target: Target,
+        number: ChangeNumber,
+    ) -> Change<'a, K, V> {
+        Change { levels: self, key, target, number, needs_retry: true }
+    }
+}
+
+impl<K: Key, V: Send + Sync + 'static> Change<'_, K, V> {
+    async fn wait_for_turn(&self) {
+        self.levels.pending.detached.wait_for(&self.target, self.number).await;
+    }
+
+    async fn invalidate<T>(
+        mut self,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let request = async {
+            self.wait_for_turn().await;
+            request.await
+        };
+        let result = self.levels.write_cluster(request).await;
+        self.record(result.as_ref().map(|_| true));
+        result
+    }
+
+    /// A caller that gets the error of its write decides itself about the old value.
+    fn end_write(mut self, is_written: Result<bool, &Error>, call: &WriteCall) {
+        self.needs_retry &= call.is_detached();
+        // An invalid reply does not show that the value was replaced.
+        if !matches!(is_written, Err(Error::BadReply(_))) {
+            self.record(is_written);
+        }
+    }
+
+    fn record(&mut self, is_changed: Result<bool, &Error>) {
+        match is_changed {
+            Ok(true) | Err(Error::BadReply(_)) => {
+                self.levels.pending.confirm(&self.target, self.number)
+            }
+            Err(error) if !error.is_permission_denied() => return,
+            Ok(false) | Err(_) => {}
+        }
+        self.needs_retry = false;
+    }
+}
+
+impl<K: Key, V: Send + Sync + 'static> Drop for Change<'_, K, V> {
+    fn drop(&mut self) {
+        if let (true, Some(cluster)) = (self.needs_retry, &self.levels.cluster) {
+            self.levels.pending.add(&cluster.level, self.target.clone(), self.number);
+        }
+        match self.key {
+            Some(key) => self.levels.invalidate_near(key),
+            // Only the cluster level knows the keys with the tag, and its invalidations arrive later.
+            None => self.levels.clear_near(),
+        }
+    }
+}
