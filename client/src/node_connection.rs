@@ -1,6 +1,7 @@
 //! Connection to one node: shared by many requests, and replaced when it is lost.
 
 mod login;
+mod trial;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,6 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{debug, warn};
 
 use self::login::{FirstError, OpenError};
+use self::trial::Trials;
 use crate::cluster::tracking::{ConnectionId, TrackingHandler, push_callback};
 use crate::{Config, Error, NodeAddr, Value};
 
@@ -46,6 +48,7 @@ pub(crate) struct NodeConnection {
     connection: RwLock<Option<Live>>,
     /// Held while a connection is opened; other requests wait for it.
     opening: Mutex<Attempts>,
+    trials: Trials,
 }
 
 #[derive(Default)]
@@ -129,6 +132,7 @@ impl NodeConnection {
             tracking_handler: handler,
             connection: RwLock::default(),
             opening: Mutex::default(),
+            trials: Trials::default(),
         }
     }
 

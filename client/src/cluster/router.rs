@@ -255,12 +255,13 @@ impl Router {
         }
         let only_reads = commands.iter().all(|command| command.effect == Effect::Reads);
         let request_deadline = RequestDeadline::from_deadline(deadline);
-        let attempt_deadline = if only_reads {
-            request_deadline.with_timeout_max(self.config.read_timeout)
+        let connection = self.connection(&node);
+        let sent = if only_reads {
+            let attempt_deadline = request_deadline.with_timeout_max(self.config.read_timeout);
+            connection.send_all(&pipeline, attempt_deadline).await
         } else {
-            request_deadline
+            connection.send_writes(&pipeline, request_deadline).await
         };
-        let sent = self.connection(&node).send_all(&pipeline, attempt_deadline).await;
         let mut outcomes = self.pipeline_results(&node, sent, &commands);
         for ((command, outcome), cmd) in commands.iter_mut().zip(&outcomes).zip(pipeline.cmd_iter())
         {
@@ -322,12 +323,16 @@ impl Router {
         request_deadline: RequestDeadline,
     ) -> SendOutcome<Value> {
         let connection = self.connection(node);
-        if !asking {
+        let needs_trial = command.effect == Effect::Writes && connection.needs_trial(&command.cmd);
+        if !asking && !needs_trial {
             return connection.send(&command.cmd, request_deadline).await;
         }
         let mut pipeline = redis::Pipeline::with_capacity(2);
-        pipeline.cmd("ASKING").add_command(command.cmd.clone());
-        match connection.send_all(&pipeline, request_deadline).await {
+        if asking {
+            pipeline.cmd("ASKING");
+        }
+        pipeline.add_command(command.cmd.clone());
+        match connection.send_writes(&pipeline, request_deadline).await {
             SendOutcome::Answered(mut replies, connection_id) => match replies.pop() {
                 Some(reply) => SendOutcome::Answered(reply, connection_id),
                 None => SendOutcome::InDoubt(format!("{node:?}: no answer")),

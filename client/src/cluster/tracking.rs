@@ -4,6 +4,8 @@
 //! [`Cluster::connect_tracked`] enables `CLIENT TRACKING` on every connection before any other request, so the
 //! server pushes the next change of each key that is read over it. A [`TrackingHandler`] gets the pushes in the
 //! order in which they were sent, and *before* any later reply is returned to its caller.
+//!
+//! A write with an argument above 64 KiB may use another connection, without tracking, and so may its pipeline.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,14 +3,20 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use scatterhoard_client::{Cluster, Command, Config, Connector, Error, Stream, Value};
+use scatterhoard_client::{
+    Cache, Cluster, Command, Config, Connector, Error, HoardLevel, Stream, Value,
+};
 use scatterhoard_slots::Slot;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::io::{BufReader, DuplexStream, duplex};
+
+/// A longer argument closes the connection.
+const VALUE_BYTES_MAX: usize = 200_000;
 
 /// Two nodes, at `a:1` and `b:1`. Each answers with the key and its own name, except for the keys in `scripted`.
 /// Names that start with `single` are single servers.
@@ -66,6 +72,9 @@ impl Nodes {
 
     /// `None`: close the connection.
     fn answer(&self, name: &str, words: &[&str]) -> Option<String> {
+        if words.iter().any(|word| word.len() > VALUE_BYTES_MAX) {
+            return None;
+        }
         self.asked.lock().push(words.join(" "));
         if let Some(error) = self.errors.lock().get(name).filter(|_| words[0] == "GET") {
             return Some(format!("-{error}\r\n"));
@@ -74,6 +83,8 @@ impl Nodes {
             ["CLUSTER", ..] if name.starts_with("single") => {
                 "-ERR cluster support disabled\r\n".to_owned()
             }
+            ["HOARD.PROBE"] => "*1\r\n*5\r\n:0\r\n:16383\r\n:1\r\n:1\r\n:1\r\n".to_owned(),
+            ["HOARD.GET", ..] => "*2\r\n$8\r\nnegative\r\n:-1\r\n".to_owned(),
             ["HELLO", ..] => "%1\r\n$5\r\nproto\r\n:3\r\n".to_owned(),
             ["CLUSTER", ..] => "*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$1\r\na\r\n:1\r\n".to_owned(),
             ["GET" | "SET", key, ..] => {
@@ -184,5 +195,53 @@ async fn a_single_server_is_kept_until_it_fails_and_then_replaced_by_the_next_of
     for (failed, next) in [("single1:1", "k of single2:1"), ("single2:1", "k of single1:1")] {
         *nodes.errors.lock() = [(failed, "CLUSTERDOWN this node is cut off")].into();
         assert_eq!(cluster.run(get("k")).await, text(next));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_above_the_limit_fails_no_other_write() {
+    let cluster = Nodes::default().connect().await;
+    let too_long = [("report", "x".repeat(VALUE_BYTES_MAX + 1)), ("other", String::new())];
+    for _ in 0..3 {
+        let (one, many, long, short) = tokio::join!(
+            cluster.set("report", &too_long[0].1),
+            cluster.set_many(&too_long),
+            cluster.set("page", "x".repeat(VALUE_BYTES_MAX)),
+            cluster.set("cart", "x"),
+        );
+        assert!(one.is_err() && many[0].is_err());
+        assert_eq!((long, short), (Ok(()), Ok(())));
+    }
+}
+
+#[test]
+fn a_level_continues_in_the_next_runtime() {
+    let runtime = || {
+        tokio::runtime::Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build()
+            .unwrap()
+    };
+    let nodes = Nodes::default();
+    let mut config = Config::new(["a:1"]);
+    config.connector = Arc::new(nodes.clone());
+    config.map_max_age = Duration::from_secs(1);
+    let level = runtime().block_on(HoardLevel::connect(config)).unwrap();
+    let cache =
+        Cache::<u64, u64>::builder("n").near_bytes(1 << 20).cluster(level.clone()).build().unwrap();
+    for _ in 0..2 {
+        nodes.asked.lock().clear();
+        let hits = cache.stats().counts().near.hits;
+        runtime().block_on(async {
+            let first_write = level.cluster().set("key", "value").await;
+            for _ in 0..100 {
+                cache.get(&1).await.unwrap();
+                tokio::time::sleep(Duration::from_millis(30)).await;
+            }
+            assert!(cache.stats().counts().near.hits > hits + 90);
+            assert_eq!(first_write, Ok(()));
+        });
+        assert!(nodes.asked_count("TOUCH n:1") > 0 && nodes.asked_count("CLUSTER SLOTS") > 0);
     }
 }
