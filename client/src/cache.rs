@@ -56,7 +56,8 @@
 //! [`Cache::set`] and [`Cache::remove`].
 //!
 //! **Loads**: one at a time per key in this process, and with a cluster level in all processes. A loader that
-//! panics, fails or times out affects only the callers that waited for it. See [`Cache::get_or_load`].
+//! panics, fails or times out affects only the callers that waited for it. See [`Cache::get_or_load`], also
+//! for the exception: loaders that call the cache.
 //!
 //! **If the cluster level is unavailable**, no call blocks forever: each lookup has a timeout, and after
 //! several consecutive failures the level is not called for a while. Meanwhile `get_or_load` loads from the
@@ -81,6 +82,7 @@ mod jitter;
 mod key;
 mod levels;
 mod memory_size;
+mod nested;
 mod options;
 mod read;
 mod refresh_ahead;

@@ -32,6 +32,9 @@
 //! no compression, 1 for zstd, 2 for LZ4, and 3 is reserved; `cccc` is the [`CodecId`]. No UTF-8 text starts
 //! with such a byte, so text stored by another program is never decoded as a value.
 //!
+//! **Values that a codec cannot restore**, such as `Some(None)` in MessagePack and JSON, or an infinite float in
+//! JSON, cause one warning for each type. To detect them, the codecs for serde decode each value that they encode.
+//!
 //! **Equal values have equal bytes** if their codec guarantees it, so the store can compare them. The
 //! included codecs do, for types that always serialize their parts in the same order: a `BTreeMap` does, a
 //! `HashMap` does not. An update of the library may include a compression that produces shorter bytes; the
@@ -49,11 +52,15 @@ mod compression;
 #[cfg(not(feature = "compression"))]
 #[path = "codec/no_compression.rs"]
 mod compression;
+#[cfg(any(feature = "json", feature = "messagepack"))]
+mod fields;
 #[cfg(feature = "json")]
 mod json;
 #[cfg(feature = "messagepack")]
 mod message_pack;
 mod raw;
+#[cfg(any(feature = "bincode", feature = "json", feature = "messagepack"))]
+mod round_trip;
 
 #[cfg(feature = "bincode")]
 pub use bincode::Bincode;
@@ -115,6 +122,13 @@ pub trait Codec<V>: Send + Sync + 'static {
     /// # Errors
     /// [`CodecError::Decode`] if the bytes are not a valid value.
     fn decode(&self, body: Bytes) -> Result<V, CodecError>;
+
+    /// Returns true if the encoding of `value`, which was decoded from `body`, has a field that `body` lacks, at
+    /// any depth. A cache with a source treats such an entry as a miss. Default: `false`.
+    fn adds_fields(&self, value: &V, body: &[u8]) -> bool {
+        let _ = (value, body);
+        false
+    }
 }
 
 /// Identifies a codec: 4 bits of the header.
@@ -295,18 +309,22 @@ impl<V: 'static> ValueFormat<V> {
     /// # Errors
     /// See [`CodecError`].
     pub fn decode(&self, stored: &Bytes) -> Result<V, CodecError> {
-        self.decode_sized(stored).map(|(value, _)| value)
+        self.codec.decode(self.body(stored)?)
     }
 
-    /// As `decode`, and also returns the encoded length before compression.
-    pub(crate) fn decode_sized(&self, stored: &Bytes) -> Result<(V, usize), CodecError> {
+    pub(crate) fn codec(&self) -> &dyn Codec<V> {
+        &*self.codec
+    }
+
+    /// Returns the input of the codec: without the header, and decompressed.
+    pub(crate) fn body(&self, stored: &Bytes) -> Result<Bytes, CodecError> {
         let (compression, codec) = parse(stored)?;
         let expected = self.codec.id();
         if codec != expected {
             return Err(CodecError::OtherCodec { found: codec, expected });
         }
         let body = stored.slice(HEADER_BYTES..);
-        let encoded: Bytes = if compression == Compression::None {
+        Ok(if compression == Compression::None {
             self.length(body.len() as u64)?;
             body
         } else {
@@ -315,9 +333,7 @@ impl<V: 'static> ValueFormat<V> {
                 .ok_or(CodecError::Compressed("truncated data"))?;
             let length = self.length(u64::from(u32::from_le_bytes(*length)))?;
             compression.decompress(compressed, length as usize)?.into()
-        };
-        let bytes = encoded.len();
-        Ok((self.codec.decode(encoded)?, bytes))
+        })
     }
 
     fn header(&self, compression: Compression) -> u8 {

@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, join_all};
 use super::error::{LoadError, Reason};
 use super::event::EventKind;
 use super::levels::{CacheLookup, FillRight};
+use super::nested::LoadKind;
 use super::options::LoadOptions;
 use super::single_flight::{LoadTask, Loaded, SingleFlight, Waiter, answer_all};
 use super::{Key, SourceEntry};
@@ -53,13 +54,14 @@ pub(crate) async fn run_batch<K: Key, V: Send + Sync + 'static>(
     }
     let mut missing = answer_absent_keys(&single_flight, missing).await;
     if degraded.is_empty() {
-        load_batch(&single_flight, missing, loader, options).await;
+        load_batch(&single_flight, missing, loader, options, LoadKind::Normal).await;
         return;
     }
     match single_flight.acquire_degraded().await {
         Ok(_permit) => {
             missing.append(&mut degraded);
-            let source_result = load_batch(&single_flight, missing, loader, options).await;
+            let source_result =
+                load_batch(&single_flight, missing, loader, options, LoadKind::Degraded).await;
             single_flight.record_degraded(source_result);
         }
         Err(error) => {
@@ -67,7 +69,7 @@ pub(crate) async fn run_batch<K: Key, V: Send + Sync + 'static>(
                 answer_all(key.waiters, &Err(error.clone()));
                 tokio::spawn(key.task.run());
             }
-            load_batch(&single_flight, missing, loader, options).await;
+            load_batch(&single_flight, missing, loader, options, LoadKind::Normal).await;
         }
     }
 }
@@ -102,11 +104,15 @@ async fn load_batch<K: Key, V: Send + Sync + 'static>(
     mut missing: Vec<MissingKey<K, V>>,
     loader: BatchLoader<K, V>,
     options: Arc<LoadOptions>,
+    kind: LoadKind,
 ) -> Option<Result<(), ()>> {
     let mut waited_for = Vec::with_capacity(missing.len());
     for key in &mut missing {
         key.waiters.extend(key.task.take_new_waiters());
         key.waiters.retain(Waiter::is_waiting);
+        // The batch replaces the loaders of its own call.
+        let own = key.waiters.iter_mut().filter(|waiter| Arc::ptr_eq(&waiter.options, &options));
+        own.for_each(|waiter| drop(waiter.loader()));
     }
     for key in missing {
         if key.waiters.is_empty() {
@@ -123,22 +129,34 @@ async fn load_batch<K: Key, V: Send + Sync + 'static>(
         return None;
     }
     let keys: Vec<_> = waited_for.iter().map(|key| key.task.key().clone()).collect();
-    let loaded = single_flight.run_loader(move || loader(keys), &options).await;
+    let scope = single_flight.new_scope(&keys, kind);
+    let mut loaded = single_flight.run_loader(move || loader(keys), &options, scope).await;
     let source_result = loaded.as_ref().map(drop).map_err(drop);
-    let mut loaded = loaded.map_err(|error| (error, ()));
+    let is_error_shared = loaded.is_err() && waited_for.len() > 1;
     let tasks = waited_for.into_iter().map(|key| {
-        let outcome = match &mut loaded {
-            Ok(batch) => batch.remove(key.task.key()).transpose().map_err(LoadError::source),
-            Err((error, ())) => Err(error.clone()),
+        let outcome = take_outcome(&mut loaded, key.task.key());
+        let loaded = Loaded {
+            outcome,
+            options: Arc::clone(&options),
+            kind: EventKind::SetByMany,
+            is_error_shared,
         };
-        let outcome = outcome.map(SourceEntry::new);
-        let loaded = Loaded { outcome, options: Arc::clone(&options), kind: EventKind::SetByMany };
         // One task per key: a codec that panics for one value must not affect the others.
         tokio::spawn(async move {
             key.task.finish(key.waiters, key.fill_right, loaded).await;
-            key.task.run().await;
+            // The next round may need the permit of this batch.
+            tokio::spawn(key.task.run());
         })
     });
     join_all(tasks).await;
     Some(source_result)
+}
+
+/// Takes the outcome for one key from that of its batch.
+pub(crate) fn take_outcome<K: Key, V>(
+    batch: &mut Result<Batch<K, V>, LoadError>,
+    key: &K,
+) -> Result<SourceEntry<V>, LoadError> {
+    let batch = batch.as_mut().map_err(|error| error.clone())?;
+    batch.remove(key).transpose().map(SourceEntry::new).map_err(LoadError::source)
 }

@@ -164,7 +164,11 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
     /// As [`Self::cluster`], with a format for values: codec, compression, size limit.
     #[must_use]
     pub fn cluster_with(mut self, level: impl IntoClusterLevel, format: ValueFormat<V>) -> Self {
-        self.cluster = Some(ClusterTier { level: level.into_cluster_level(), format });
+        self.cluster = Some(ClusterTier {
+            level: level.into_cluster_level(),
+            format,
+            has_source: false.into(),
+        });
         self
     }
 
@@ -242,11 +246,11 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
         self
     }
 
-    /// Time to live of the information that the source has no value for a key. Default: 1 minute. It is
-    /// randomly reduced by up to a tenth, at most 10 s: by default such entries live 54 to 60 s.
+    /// Time to live of the information that the source has no value for a key. Default: that of a value,
+    /// but at most 1 minute. It is randomly reduced by up to a tenth, at most 10 s.
     #[must_use]
     pub fn not_found_ttl(mut self, ttl: Duration) -> Self {
-        self.settings.not_found_ttl = ttl;
+        self.settings.not_found_ttl = Some(ttl);
         self
     }
 

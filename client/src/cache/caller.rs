@@ -21,6 +21,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::sleep;
 
+use super::nested::LoadScope;
+
 /// Time after which a ready loader is taken from a caller that does not poll it.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -36,6 +38,8 @@ pub(crate) struct CallerHandle(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
+    /// The loader that has made the call.
+    outer: Option<Arc<LoadScope>>,
     jobs: Mutex<Vec<Arc<Job>>>,
     task: AtomicWaker,
     /// The caller no longer waits.
@@ -57,7 +61,7 @@ struct Job {
 
 impl Caller {
     pub(crate) fn new() -> Self {
-        Self(Arc::default())
+        Self(Arc::new(Shared { outer: LoadScope::current(), ..Shared::default() }))
     }
 
     pub(crate) fn handle(&self) -> CallerHandle {
@@ -108,6 +112,11 @@ impl CallerHandle {
         self,
         loader: impl Future<Output = T> + Send + 'static,
     ) -> T {
+        let scope = LoadScope::current().expect("`run_loader` runs each loader in a scope");
+        if let Some(outer) = &self.0.outer {
+            scope.set_outer(outer);
+        }
+        let loader = scope.enter(loader);
         let (sender, mut outcome) = oneshot::channel();
         let future = async move {
             // Fails only if the task that assigned it has gone.

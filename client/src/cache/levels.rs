@@ -4,6 +4,7 @@
 //! Without one, the near level has the only copy, and [`InflightReads`] replaces the load tokens of the
 //! cluster: a change of a key in this process invalidates its running loads.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use super::settings::{CacheSettings, EntryTimes};
 use super::tag_index::TagIndex;
 use super::{Key, SourceEntry, memory_size};
 use crate::background::Background;
-use crate::codec::ValueFormat;
+use crate::codec::{CodecError, ValueFormat};
 use crate::level::near::{Validity, moment_after};
 use crate::level::{
     CachedCopy, CachedRef, ClusterLevel, Content, Entry, LeaseToken, MonotonicNanos, NearLevel,
@@ -76,6 +77,20 @@ pub(crate) struct Levels<K: Key, V> {
 pub(crate) struct ClusterTier<V> {
     pub(crate) level: Arc<dyn ClusterLevel>,
     pub(crate) format: ValueFormat<V>,
+    /// True once the cache has a [`DataSource`](super::DataSource).
+    pub(crate) has_source: AtomicBool,
+}
+
+impl<V: 'static> ClusterTier<V> {
+    /// Decodes a value, and returns it with its encoded length. `None` if the entry lacks a field that the source
+    /// can supply: the field's default could otherwise be stored in the source.
+    pub(crate) fn decode(&self, stored: &Bytes) -> Result<Option<(V, usize)>, CodecError> {
+        let body = self.format.body(stored)?;
+        let value = self.format.codec().decode(body.clone())?;
+        let is_outdated = self.has_source.load(Ordering::Relaxed)
+            && self.format.codec().adds_fields(&value, &body);
+        Ok((!is_outdated).then_some((value, body.len())))
+    }
 }
 
 /// Permission to store a loaded value.
@@ -95,6 +110,15 @@ pub(crate) struct FillResult<V> {
 }
 
 impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
+    /// From now on, an entry that lacks a field is a miss. The near level may have such values already.
+    pub(crate) fn attach_source(&self) {
+        if let Some(cluster) = &self.cluster
+            && !cluster.has_source.swap(true, Ordering::Relaxed)
+        {
+            self.clear_near();
+        }
+    }
+
     /// Counts reads that were answered by the lookup of a load task.
     pub(crate) fn count_hits(&self, count: usize) {
         for _ in 0..count {

@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt as _, TryFutureExt as _};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument as _, Span};
@@ -16,13 +17,14 @@ use super::caller::Caller;
 use super::error::{LoadError, Reason};
 use super::key::{LookupBy, key_for};
 use super::options::LoadOptions;
-use super::single_flight::{LoadResult, Loader, Waiter};
+use super::single_flight::{LoadResult, Loader, Request, Waiter};
 use super::{Cache, Cached, Key, SourceEntry};
 use crate::level::CachedRef;
 use crate::{Clock, Error};
 
 /// A caller that waits for a load task.
 pub(super) struct PendingRead<V> {
+    request: Weak<Mutex<Request<V>>>,
     answer: oneshot::Receiver<LoadResult<V>>,
     stale_from: Instant,
     stale: Arc<OnceLock<CachedRef<V>>>,
@@ -136,6 +138,10 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// caller's task-locals and current tracing span. It moves to a separate task, which keeps the span but
     /// not the task-locals, if the caller does not wait: when a stale value is returned immediately, when
     /// this future is dropped, and when it is not polled for a second.
+    ///
+    /// A loader may call the cache. If such a call could wait for its own caller, it runs its loader without
+    /// sharing or caching the result: within a batch after at most a second, and during an outage if the limit
+    /// of loads is reached. This does not cover calls in a task that the loader spawns.
     ///
     /// ```
     /// # use scatterhoard_client::Cache;
@@ -255,7 +261,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// called once with exactly the ids that are missing and that no other caller loads. It returns a map: an
     /// id that is not in the map does not exist in the source; an id in the map has a value or its own error.
     ///
-    /// The loader is called again only for ids whose load by another caller returned no value.
+    /// The loader is called again only for ids whose load by another caller returned no value. If the loader
+    /// fails for several ids as a whole, other callers that waited for one of them run their own loaders.
     ///
     /// ```
     /// # use std::collections::HashMap;
@@ -354,7 +361,11 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         let caller_handle = caller.handle();
         let loader: Loader<V> = Box::new(move || caller_handle.run(loader()).boxed());
         let pending_read = self.join_for_read(key, loader, &options, stale);
-        Ok(Cached::of(caller.wait_for(pending_read.answer()).await?))
+        let requests = vec![(key.clone(), Weak::clone(&pending_read.request))];
+        let answer =
+            self.single_flight.await_or_bypass(pending_read.answer(), requests, None, &options);
+        // Boxed, because each near hit creates this future, too.
+        Ok(Cached::of(caller.wait_for(Box::pin(answer)).await?))
     }
 
     /// Joins the load task of a key, and waits for a fresh value if possible.
@@ -394,8 +405,9 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
             new_waiter(Some(sender), Some(loader), options, timeout_soft, stale);
         waiter.is_uncounted &= is_read;
         let stale_from = waiter.stale_from;
+        let request = Arc::downgrade(&waiter.request);
         self.single_flight.join(key, waiter);
-        PendingRead { answer, stale_from, stale }
+        PendingRead { request, answer, stale_from, stale }
     }
 
     async fn load_many(
@@ -435,20 +447,31 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
                 stale,
             );
             let stale_from = waiter.stale_from;
+            let request = Arc::downgrade(&waiter.request);
             tasks.extend(self.single_flight.join_or_create(id, waiter));
             match stale_answer {
                 Some(cached) => drop(results.insert(id.clone(), cached)),
-                None => drop(pending.insert(id.clone(), PendingRead { answer, stale_from, stale })),
+                None => drop(
+                    pending.insert(id.clone(), PendingRead { request, answer, stale_from, stale }),
+                ),
             }
         }
         if !tasks.is_empty() {
-            tokio::spawn(run_batch(Arc::clone(&self.single_flight), tasks, loader, options));
+            tokio::spawn(run_batch(
+                Arc::clone(&self.single_flight),
+                tasks,
+                Arc::clone(&loader),
+                Arc::clone(&options),
+            ));
         }
+        let requests =
+            pending.iter().map(|(id, read)| (id.clone(), Weak::clone(&read.request))).collect();
         let answers = pending
             .into_iter()
             .map(|(id, read)| async move { (id, read.answer().await.map(Cached::of)) });
-        let mut answers: HashMap<_, _> =
-            caller.wait_for(join_all(answers)).await.into_iter().collect();
+        let answers =
+            self.single_flight.await_or_bypass(join_all(answers), requests, Some(loader), &options);
+        let mut answers: HashMap<_, _> = caller.wait_for(answers).await.into_iter().collect();
         answers.extend(results.into_iter().map(|(id, cached)| (id, Ok(Cached::of(cached)))));
         ids.iter().map(|id| answers[id].clone()).collect()
     }
@@ -496,8 +519,8 @@ fn new_waiter<V>(
     let fallback = Arc::new(stale.map_or_else(OnceLock::new, OnceLock::from));
     (
         Waiter {
-            answer,
-            loader,
+            request: Arc::new(Mutex::new(Request { answer, loader })),
+            has_found_unreadable: false,
             options: Arc::clone(options),
             is_uncounted,
             arrived_at,

@@ -6,6 +6,9 @@ use super::breaker::BreakerSettings;
 use super::jitter::Jitter;
 use super::options::{EntryLifetime, Ttl};
 
+/// Default lifetime of "not found", unless a value would expire earlier.
+const NOT_FOUND_TTL: Duration = Duration::from_mins(1);
+
 /// Maximum jitter for entries without a value in the source; otherwise it is a tenth of their time to live.
 const NOT_FOUND_JITTER_MAX: Duration = Duration::from_secs(10);
 
@@ -18,7 +21,7 @@ pub(crate) struct CacheSettings {
     /// Maximum random reduction of each time to live, as a fraction in `[0, 1]`.
     pub(crate) jitter: f64,
     pub(crate) soft_ttl: Option<Duration>,
-    pub(crate) not_found_ttl: Duration,
+    pub(crate) not_found_ttl: Option<Duration>,
     pub(crate) lease: Option<Duration>,
     pub(crate) timeout_soft: Duration,
     pub(crate) timeout_hard: Duration,
@@ -53,7 +56,7 @@ impl Default for CacheSettings {
             ttl: Some(Duration::from_mins(10)),
             jitter: 0.1,
             soft_ttl: None,
-            not_found_ttl: Duration::from_mins(1),
+            not_found_ttl: None,
             lease: None,
             timeout_soft: Duration::ZERO,
             timeout_hard: Duration::from_secs(10),
@@ -90,13 +93,17 @@ impl CacheSettings {
         self.lease.unwrap_or(self.timeout_hard + LEASE_EXTRA)
     }
 
-    /// Lifetime of a value. The soft and the hard deadline have the same relative jitter.
-    pub(crate) fn times(&self, lifetime: &EntryLifetime, jitter: &Jitter) -> EntryTimes {
-        let hard = match lifetime.ttl {
+    fn ttl_of(&self, lifetime: &EntryLifetime) -> Option<Duration> {
+        match lifetime.ttl {
             Some(Ttl::For(ttl)) => Some(ttl),
             Some(Ttl::Forever) => None,
             None => self.ttl,
-        };
+        }
+    }
+
+    /// Lifetime of a value. The soft and the hard deadline have the same relative jitter.
+    pub(crate) fn times(&self, lifetime: &EntryLifetime, jitter: &Jitter) -> EntryTimes {
+        let hard = self.ttl_of(lifetime);
         let soft = lifetime.soft_ttl.or(self.soft_ttl);
         // One random number for both deadlines keeps their ratio.
         let fraction =
@@ -109,7 +116,8 @@ impl CacheSettings {
 
     /// Lifetime of the information that the source has no value.
     pub(crate) fn not_found_times(&self, lifetime: &EntryLifetime, jitter: &Jitter) -> EntryTimes {
-        let ttl = self.not_found_ttl;
+        let default = self.ttl_of(lifetime).map_or(NOT_FOUND_TTL, |ttl| ttl.min(NOT_FOUND_TTL));
+        let ttl = self.not_found_ttl.unwrap_or(default);
         let hard = jitter.shorten(ttl, (ttl / 10).min(NOT_FOUND_JITTER_MAX));
         // There is no stale value to serve during a refresh, so it expires at the refresh time.
         EntryTimes {
@@ -150,7 +158,7 @@ mod tests {
         assert!(
             shortest >= SECOND * 54 && longest <= SECOND * 60 && longest - shortest > SECOND * 5
         );
-        let hour = CacheSettings { not_found_ttl: SECOND * 3600, ..minute };
+        let hour = CacheSettings { not_found_ttl: Some(SECOND * 3600), ..minute };
         let (shortest, longest) = spread(|| hard_of(&hour, &jitter));
         assert!(shortest >= SECOND * 3590 && longest <= SECOND * 3600);
     }

@@ -33,6 +33,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
@@ -44,6 +45,7 @@ use super::cooldown::CooldownReason;
 use super::error::{LoadError, Reason};
 use super::event::EventKind;
 use super::levels::{CacheLookup, FillRight, Levels};
+use super::nested::{LoadKind, LoadScope};
 use super::options::LoadOptions;
 use super::settings::EntryTimes;
 use super::{Key, SourceEntry};
@@ -66,12 +68,22 @@ pub(crate) type Loader<V> =
 
 pub(crate) type LoadResult<V> = Result<CachedRef<V>, LoadError>;
 
-/// A caller that waits for a key.
-pub(crate) struct Waiter<V> {
-    /// `None` if no caller waits, but the key must be loaded anyway.
-    pub(crate) answer: Option<oneshot::Sender<LoadResult<V>>>,
+type AnswerSender<V> = oneshot::Sender<LoadResult<V>>;
+
+/// The part of a waiter that a [nested call](super::nested) can withdraw.
+pub(crate) struct Request<V> {
+    /// `None` if no caller waits. The key is loaded anyway, if there is a loader.
+    pub(crate) answer: Option<AnswerSender<V>>,
     /// `None` after it was used.
     pub(crate) loader: Option<Loader<V>>,
+}
+
+/// A caller that waits for a key.
+pub(crate) struct Waiter<V> {
+    pub(crate) request: Arc<Mutex<Request<V>>>,
+    /// True if a lookup for this waiter has found an unreadable entry.
+    pub(crate) has_found_unreadable: bool,
+    /// Shared by the waiters of one call.
     pub(crate) options: Arc<LoadOptions>,
     /// True for a read that is not included in the statistics yet.
     pub(crate) is_uncounted: bool,
@@ -101,6 +113,8 @@ pub(crate) struct Loaded<V> {
     pub(crate) outcome: Result<SourceEntry<V>, LoadError>,
     pub(crate) options: Arc<LoadOptions>,
     pub(crate) kind: EventKind,
+    /// True if the cause of an error may be another key of its batch.
+    pub(crate) is_error_shared: bool,
 }
 
 /// A load task that always ends: if the task fails, its waiters are dropped and get an error.
@@ -110,17 +124,27 @@ pub(crate) struct LoadTask<K: Key, V: Send + Sync + 'static> {
     is_finished: bool,
 }
 
+impl<V> Request<V> {
+    /// Takes the request from its load task, unless it was answered or its loader has started.
+    pub(crate) fn withdraw(&mut self) -> Option<(AnswerSender<V>, Loader<V>)> {
+        let answer = self.answer.take_if(|answer| self.loader.is_some() && !answer.is_closed())?;
+        Some((answer, self.loader.take()?))
+    }
+}
+
 impl<V> Waiter<V> {
     pub(crate) fn is_waiting(&self) -> bool {
-        self.answer.as_ref().is_none_or(|answer| !answer.is_closed())
+        let request = self.request.lock();
+        request.answer.as_ref().map_or(request.loader.is_some(), |answer| !answer.is_closed())
     }
 
-    fn loader(&mut self) -> Option<(Loader<V>, Arc<LoadOptions>)> {
-        Some((self.loader.take()?, Arc::clone(&self.options)))
+    pub(crate) fn loader(&mut self) -> Option<(Loader<V>, Arc<LoadOptions>)> {
+        Some((self.request.lock().loader.take()?, Arc::clone(&self.options)))
     }
 
     pub(crate) fn send_answer(self, answer: LoadResult<V>) {
-        if let Some(sender) = self.answer {
+        let sender = self.request.lock().answer.take();
+        if let Some(sender) = sender {
             // Fails only if the caller has gone.
             let _ = sender.send(answer);
         }
@@ -169,8 +193,12 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
         Some(LoadTask { single_flight: Arc::clone(self), key: key.clone(), is_finished: false })
     }
 
+    pub(crate) fn hash(&self, key: &K) -> u64 {
+        self.hasher.hash_one(key)
+    }
+
     fn shard(&self, key: &K) -> &WaitersByKey<K, V> {
-        let hash = self.hasher.hash_one(key);
+        let hash = self.hash(key);
         &self.shards[usize::try_from(hash % SHARDS as u64).expect("less than SHARDS")]
     }
 }
@@ -224,7 +252,7 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
         shard.entry(self.key.clone()).or_default().extend(waiters);
     }
 
-    async fn handle_lookup(&self, waiters: Vec<Waiter<V>>, lookup: CacheLookup<K, V>) {
+    async fn handle_lookup(&self, mut waiters: Vec<Waiter<V>>, lookup: CacheLookup<K, V>) {
         if matches!(lookup, CacheLookup::Fresh(_) | CacheLookup::Stale { .. }) {
             let count = waiters.iter().filter(|waiter| waiter.is_uncounted).count();
             self.single_flight.levels.count_hits(count);
@@ -238,7 +266,7 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
                 if self.single_flight.levels.are_absent(&[&self.key]).await == [true] {
                     self.answer_absent(waiters, fill_right).await;
                 } else {
-                    self.load(waiters, Some(fill_right)).await;
+                    self.load(waiters, Some(fill_right), LoadKind::Normal).await;
                 }
             }
             CacheLookup::Wait { at_most } => self.wait(waiters, at_most).await,
@@ -246,7 +274,12 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
                 sleep(RETRY_DELAY).await;
                 self.requeue_or_load(waiters, self.single_flight.levels.settings.lease()).await;
             }
+            // A process with another type may refill the key each time, or the removal has failed.
+            CacheLookup::Unreadable if waiters.iter().any(|waiter| waiter.has_found_unreadable) => {
+                self.load(waiters, None, LoadKind::Normal).await;
+            }
             CacheLookup::Unreadable => {
+                waiters.iter_mut().for_each(|waiter| waiter.has_found_unreadable = true);
                 // While unreadable data exists, the level grants no load lease. So remove it. If another
                 // process has just written a valid value, the removal only costs one load.
                 if let Err(error) = self.single_flight.levels.remove(&self.key).await {
@@ -285,7 +318,7 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
     /// without a lease instead.
     async fn requeue_or_load(&self, waiters: Vec<Waiter<V>>, wait_max: Duration) {
         if waiters.iter().any(|waiter| waiter.arrived_at.elapsed() > wait_max) {
-            self.load(waiters, None).await;
+            self.load(waiters, None, LoadKind::Normal).await;
         } else {
             self.requeue(waiters);
         }
@@ -333,6 +366,7 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
         &self,
         mut waiters: Vec<Waiter<V>>,
         fill_right: Option<FillRight<K>>,
+        kind: LoadKind,
     ) -> Option<Result<(), ()>> {
         waiters.extend(self.take_new_waiters());
         waiters.retain(Waiter::is_waiting);
@@ -343,22 +377,31 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
             self.requeue(waiters);
             return None;
         };
-        let outcome = self.single_flight.run_loader(loader, &options).await;
+        let scope = self.single_flight.new_scope(std::slice::from_ref(&self.key), kind);
+        let outcome = self.single_flight.run_loader(loader, &options, scope).await;
         let source_result = outcome.as_ref().map(drop).map_err(drop);
-        self.finish(waiters, fill_right, Loaded { outcome, options, kind: EventKind::SetByLoad })
-            .await;
+        self.finish(
+            waiters,
+            fill_right,
+            Loaded { outcome, options, kind: EventKind::SetByLoad, is_error_shared: false },
+        )
+        .await;
         Some(source_result)
     }
 
     /// Stores a loaded value, and returns it to the waiters that may get it.
     pub(crate) async fn finish(
         &self,
-        waiters: Vec<Waiter<V>>,
+        mut waiters: Vec<Waiter<V>>,
         fill_right: Option<FillRight<K>>,
         loaded: Loaded<V>,
     ) {
         let levels = &self.single_flight.levels;
-        waiters.iter().filter(|waiter| waiter.is_uncounted).for_each(|_| levels.count_miss());
+        for waiter in &mut waiters {
+            if std::mem::take(&mut waiter.is_uncounted) {
+                levels.count_miss();
+            }
+        }
         let late_waiters = self.take_new_waiters();
         match loaded.outcome {
             Ok(value) => {
@@ -380,9 +423,12 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
                 if let Some(fill_right) = fill_right {
                     levels.release(&self.key, fill_right).await;
                 }
-                let error = Err(error);
-                answer_all(waiters, &error);
-                answer_all(late_waiters, &error);
+                // Other callers run their own loaders.
+                let (own, others) = waiters.into_iter().chain(late_waiters).partition(|waiter| {
+                    !loaded.is_error_shared || Arc::ptr_eq(&waiter.options, &loaded.options)
+                });
+                answer_all(own, &Err(error));
+                self.requeue(others);
             }
         }
     }
@@ -392,7 +438,7 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
         let single_flight = &self.single_flight;
         let answer = match single_flight.acquire_degraded().await {
             Ok(_permit) => {
-                let source_result = self.load(waiters, None).await;
+                let source_result = self.load(waiters, None, LoadKind::Degraded).await;
                 return single_flight.record_degraded(source_result);
             }
             Err(error) => Err(error),
@@ -415,11 +461,12 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
         &self,
         loader: impl FnOnce() -> BoxFuture<'static, Result<T, Reason>> + Send + 'static,
         options: &LoadOptions,
+        scope: Arc<LoadScope>,
     ) -> Result<T, LoadError> {
         let timeout_max = self.levels.settings.timeout_hard;
         self.levels.stats.loaded();
         let load = run_in_task(
-            loader,
+            move || scope.enter(loader()).boxed(),
             options.timeout_hard.map_or(timeout_max, |timeout| timeout.min(timeout_max)),
         );
         let outcome = self.levels.stats.timed(SourceCall::Load, load).await;
@@ -439,7 +486,8 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
         options: Arc<LoadOptions>,
     ) {
         let levels = &self.levels;
-        let answer = match self.run_loader(loader, &options).await {
+        let scope = self.new_scope(std::slice::from_ref(&key), LoadKind::Normal);
+        let answer = match self.run_loader(loader, &options, scope).await {
             Ok(value) => {
                 let filled = levels.fill(&key, Some(fill_right), value, &options.lifetime).await;
                 levels.cooldowns.end(&key);

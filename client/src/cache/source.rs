@@ -159,8 +159,12 @@ pub struct SourcedCache<K: Key, V: Send + Sync + 'static, S> {
 
 impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// Combines this cache with a source.
+    ///
+    /// From now on, an entry that an older version of `V` wrote without one of the current fields is a miss,
+    /// for all clones of this cache. See [`Codec::adds_fields`](crate::codec::Codec::adds_fields).
     #[must_use]
     pub fn with_source<S: DataSource<K, V>>(&self, source: S) -> SourcedCache<K, V, S> {
+        self.levels().attach_source();
         SourcedCache { cache: self.clone(), source: Arc::new(source) }
     }
 }

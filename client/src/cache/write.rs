@@ -252,7 +252,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
             let Some(stored) = self.levels().peek_stored(cluster, key).await? else {
                 return Ok(false);
             };
-            if !cluster.format.decode(&stored.bytes).is_ok_and(|value| value == *expected) {
+            if !matches!(cluster.decode(&stored.bytes), Ok(Some((value, _))) if value == *expected)
+            {
                 return Ok(false);
             }
             let condition = SetCondition::Equal(stored.bytes);
@@ -329,7 +330,9 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         let Some(stored) = self.levels().peek_stored(cluster, key).await? else {
             return Ok((None, SetCondition::Absent));
         };
-        let value = cluster.format.decode(&stored.bytes)?;
+        let Some((value, _)) = cluster.decode(&stored.bytes)? else {
+            return Ok((None, SetCondition::Equal(stored.bytes)));
+        };
         let times = self.levels().times(Some(&value), &EntryLifetime::default());
         Ok((
             Some(self.levels().new_cached(key, Some(value), times)),

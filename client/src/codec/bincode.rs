@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Codec, CodecError, CodecId, ValueFormat};
+use super::{Codec, CodecError, CodecId, ValueFormat, round_trip};
 
 /// bincode 2 in its standard configuration: short and fast, without names and types. After any change of the
 /// type, stored bytes may decode to a wrong value; use another key prefix then.
@@ -21,7 +21,11 @@ impl<V: Serialize + DeserializeOwned> Codec<V> for Bincode {
 
     fn encode(&self, value: &V, into: &mut Vec<u8>) -> Result<(), CodecError> {
         let config = bincode::config::standard();
+        let start = into.len();
         bincode::serde::encode_into_std_write(value, into, config).map_err(CodecError::encode)?;
+        if !round_trip::is_restored(value, self.decode(Bytes::copy_from_slice(&into[start..]))) {
+            round_trip::warn_once::<V>("bincode");
+        }
         Ok(())
     }
 

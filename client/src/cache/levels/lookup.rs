@@ -31,7 +31,7 @@ pub(crate) enum CacheLookup<K: Key, V> {
     Wait { at_most: Duration },
     /// No value at this moment.
     Absent,
-    /// Data that cannot be decoded as a value of this cache.
+    /// Data that cannot be decoded as a value of this cache, or that lacks a field.
     Unreadable,
 }
 
@@ -262,7 +262,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         };
         let (cached, refresh) = match result.found {
             LookupOutcome::Value(StoredValue { bytes, fresh_for, lives_for, refresh }) => {
-                let Ok((value, value_bytes)) = cluster.format.decode_sized(&bytes) else {
+                let Ok(Some((value, value_bytes))) = cluster.decode(&bytes) else {
                     tracing::debug!("stored value not readable by this cache");
                     return CacheLookup::Unreadable;
                 };
