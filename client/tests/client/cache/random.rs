@@ -3,29 +3,32 @@
 //!
 //! Each seed is one random run in simulated time: some processes have a near level and some do not, over one
 //! store, with delays, lost replies, failures, broken streams and cancelled callers. Each result is compared
-//! with the writes that were acknowledged before the read began.
+//! with the writes that were acknowledged before the read began. Calls are dropped at random `await` points; an
+//! invalidation that has begun counts as acknowledged as soon as its cache reports none as pending.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use scatterhoard_client::Cache;
-use scatterhoard_client::cache::{AfterStore, BreakerSettings, SourcedCache};
+use scatterhoard_client::cache::{AfterStore, BreakerSettings, LoadError, SourcedCache};
+use scatterhoard_client::{Cache, LoadOptions};
 use tokio::runtime::{Builder, RngSeed};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::double::{BOUND, Link, Store, TestRng};
 use super::near::Map;
-use super::source::{Source, Table, Version};
+use super::source::{Row, Source, Table, Version};
+use super::world::drop_after;
 
 const MS: Duration = Duration::from_millis(1);
 const KEYS: u64 = 2;
 const PROCESSES: usize = 3;
 const TASKS: usize = 6;
-const ACTIONS_COUNT: usize = 8;
+const ACTIONS_COUNT: usize = 10;
+const TAG: &str = "all";
 
 /// Acknowledged writes of each key.
 #[derive(Default)]
@@ -58,7 +61,20 @@ struct Process {
     behind: Duration,
 }
 
+impl Process {
+    async fn wait_for_invalidations(&self) {
+        while self.cache.cache().pending_invalidations() > 0 {
+            sleep(20 * MS).await;
+        }
+    }
+}
+
 struct World {
+    /// All loaded values have the tag.
+    is_tagged: bool,
+    has_hung: AtomicBool,
+    /// The next key that only one action uses.
+    private_key: AtomicU64,
     rng: Arc<TestRng>,
     source: Arc<Source>,
     acknowledged: Acknowledged,
@@ -74,6 +90,7 @@ impl World {
         if rng.percent(20) {
             source.fails_percent.store(10, Ordering::Relaxed);
         }
+        let ttl = if rng.percent(50) { 300 * MS } else { 600_000 * MS };
         let alone = rng.percent(10);
         let count = if alone { 1 } else { PROCESSES };
         let processes = (0..count).map(|number| {
@@ -81,7 +98,8 @@ impl World {
             let near = alone || rng.percent(60);
             let mut cache = Cache::<u64, Version>::builder("version")
                 .seed(seed)
-                .ttl(300 * MS)
+                .ttl(ttl)
+                .degraded_loads_max(1 + rng.below(3) as usize)
                 .not_found_ttl(100 * MS)
                 .timeout_hard(200 * MS)
                 .lease(250 * MS)
@@ -105,7 +123,16 @@ impl World {
         });
         let processes = processes.collect();
         let acknowledged = Acknowledged::default();
-        Self { source, acknowledged, processes, reads_count: Mutex::new(0), rng }
+        Self {
+            is_tagged: rng.percent(50),
+            has_hung: AtomicBool::new(false),
+            private_key: AtomicU64::new(KEYS),
+            source,
+            acknowledged,
+            processes,
+            reads_count: Mutex::new(0),
+            rng,
+        }
     }
 
     async fn task(&self, seed: u64) {
@@ -113,34 +140,117 @@ impl World {
             sleep(self.rng.time(20 * MS)).await;
             let process = &self.processes[self.rng.below(self.processes.len() as u64) as usize];
             let key = self.rng.below(KEYS);
-            match self.rng.below(100) {
+            match self.rng.below(125) {
                 0..50 => self.load(process, key, seed).await,
                 50..58 => self.read(process, key, seed).await,
                 58..64 => self.load_many(process, seed).await,
                 64..78 => self.store(process, key).await,
                 78..88 => self.remove(process, key).await,
                 88..96 => self.trouble(process).await,
+                96..108 => self.invalidate(process, key).await,
+                108..115 => self.overwrite(process, seed).await,
+                115..121 => self.load_nested(process, seed).await,
                 _ => process.cache.cache().remove_from_near(&key),
             }
+        }
+    }
+
+    /// Runs a call, or drops it at a random `await` point.
+    async fn maybe_drop<T>(&self, percent: u64, call: impl Future<Output = T>) -> Option<T> {
+        let polls_count = if self.rng.percent(percent) { 1 + self.rng.below(4) } else { u64::MAX };
+        drop_after(polls_count, call).await
+    }
+
+    fn options(&self) -> LoadOptions {
+        LoadOptions::new().tags(self.is_tagged.then_some(TAG))
+    }
+
+    /// Writes to the source, and invalidates the key as an application does.
+    async fn invalidate(&self, process: &Process, key: u64) {
+        let cache = process.cache.cache();
+        let version = self.source.write(key, Row::Stored);
+        let call = async {
+            match self.rng.below(3) {
+                0 if self.is_tagged => drop(cache.invalidate_tag(TAG).await),
+                1 => drop(cache.remove_many(&[u64::MAX, key]).await),
+                _ => drop(cache.remove(&key).await),
+            }
+        };
+        self.maybe_drop(70, call).await;
+        process.wait_for_invalidations().await;
+        // The own near level may lag, too.
+        self.acknowledged.add(key, PROCESSES, version);
+    }
+
+    /// A dropped write leaves no older value, is executed at most once, and overtakes no later write.
+    async fn overwrite(&self, process: &Process, seed: u64) {
+        let cache = process.cache.cache();
+        let key = self.private_key.fetch_add(1, Ordering::Relaxed);
+        if cache.set(&key, 1).await.is_err() {
+            return;
+        }
+        let kind = self.rng.below(4);
+        let call = async {
+            match kind {
+                0 => cache.set(&key, 2).await.is_ok(),
+                1 => cache.set_many(vec![(key, 2)]).await[0].is_ok(),
+                2 => cache.compare_and_set(&key, &1, 2).await.is_ok(),
+                _ => cache.update(&key, |old| Some(old? + 1)).await.is_ok(),
+            }
+        };
+        let may_remain = self.maybe_drop(80, call).await.map_or(kind >= 2, |is_ok| !is_ok);
+        let mut allowed = if may_remain { 1..=2 } else { 2..=2 };
+        if self.rng.percent(40) {
+            let Ok(()) = cache.set(&key, 9).await else { return };
+            allowed = 9..=9;
+        }
+        process.wait_for_invalidations().await;
+        if let Ok(Some(found)) = cache.get(&key).await {
+            assert!(allowed.contains(&*found), "seed {seed}: {found:?} after a dropped write");
+        }
+    }
+
+    /// Loads a key whose loader needs another one.
+    async fn load_nested(&self, process: &Process, seed: u64) {
+        let key = self.private_key.fetch_add(2, Ordering::Relaxed);
+        let cache = process.cache.cache().clone();
+        let loader = move || async move {
+            let parent = cache.get_or_load(&(key + 1), async || Ok::<_, String>(Some(1))).await;
+            parent.map(|parent| parent.as_deref().copied())
+        };
+        let loaded = self.maybe_drop(15, process.cache.cache().get_or_load(&key, loader)).await;
+        let is_stalled = matches!(loaded, Some(Err(LoadError::TimedOut(_))));
+        assert!(!is_stalled, "seed {seed}: a nested load stalls");
+    }
+
+    /// In the end, each write to the source is visible, also that of a dropped call.
+    async fn check_end(&self, seed: u64) {
+        sleep(if self.has_hung.load(Ordering::Relaxed) { 15_100 * MS } else { 100 * MS }).await;
+        join_all(self.processes.iter().map(Process::wait_for_invalidations)).await;
+        for key in 0..KEYS {
+            self.acknowledged.add(key, PROCESSES, self.source.newest(key));
+            sleep(BOUND).await;
+            join_all(self.processes.iter().map(|process| self.read(process, key, seed))).await;
         }
     }
 
     async fn load(&self, process: &Process, key: u64, seed: u64) {
         let version_min = self.acknowledged.version_min(key, process.number, process.behind);
         let wait_max = if self.rng.percent(15) { self.rng.time(20 * MS) } else { 10_000 * MS };
-        let Ok(loaded) = timeout(wait_max, process.cache.load(&key)).await else {
+        let load = self.maybe_drop(10, process.cache.load_with(&key, self.options()));
+        let Ok(loaded) = timeout(wait_max, load).await else {
             assert!(wait_max < 10_000 * MS, "seed {seed}: a load hangs");
             return;
         };
-        if let Ok(found) = loaded {
+        if let Some(Ok(found)) = loaded {
             self.judge(key, version_min, found.as_deref().copied(), process, seed);
         }
     }
 
     async fn read(&self, process: &Process, key: u64, seed: u64) {
         let version_min = self.acknowledged.version_min(key, process.number, process.behind);
-        let got = process.cache.cache().get(&key).await;
-        if let Ok(Some(found)) = got {
+        let got = self.maybe_drop(10, process.cache.cache().get(&key)).await;
+        if let Some(Ok(Some(found))) = got {
             self.judge(key, version_min, Some(*found), process, seed);
         }
     }
@@ -150,7 +260,7 @@ impl World {
             .map(|key| self.acknowledged.version_min(key, process.number, process.behind))
             .collect();
         let (ids, source): (Vec<_>, _) = ((0..KEYS).collect(), Arc::clone(&self.source));
-        let load = process.cache.cache().get_or_load_many(&ids, move |ids| {
+        let load = process.cache.cache().get_or_load_many_with(&ids, self.options(), move |ids| {
             let source = Arc::clone(&source);
             async move {
                 let mut rows = HashMap::new();
@@ -162,10 +272,10 @@ impl World {
                 Ok(rows)
             }
         });
-        let found = timeout(10_000 * MS, load)
+        let found = timeout(10_000 * MS, self.maybe_drop(15, load))
             .await
             .unwrap_or_else(|_| panic!("seed {seed}: a load hangs"));
-        for (key, found) in (0..KEYS).zip(found) {
+        for (key, found) in (0..KEYS).zip(found.unwrap_or_default()) {
             if let Ok(found) = found {
                 self.judge(key, floors[key as usize], found.as_deref().copied(), process, seed);
             }
@@ -193,9 +303,13 @@ impl World {
     }
 
     async fn store(&self, process: &Process, key: u64) {
-        let after = if self.rng.percent(30) { AfterStore::Load } else { AfterStore::Remove };
+        let after = if !self.is_tagged && self.rng.percent(50) {
+            AfterStore::Load
+        } else {
+            AfterStore::Remove
+        };
         let before = self.source.newest(key);
-        if process.cache.store(&key, 0, after).await.is_ok() {
+        if let Some(Ok(())) = self.maybe_drop(25, process.cache.store(&key, 0, after)).await {
             // At least its own write; other writers record later ones.
             self.acknowledged.add(key, process.number, before + 1);
         }
@@ -203,7 +317,7 @@ impl World {
 
     async fn remove(&self, process: &Process, key: u64) {
         let before = self.source.newest(key);
-        if process.cache.remove(&key).await.is_ok() {
+        if let Some(Ok(())) = self.maybe_drop(25, process.cache.remove(&key)).await {
             self.acknowledged.add(key, process.number, before + 1);
         }
     }
@@ -223,6 +337,7 @@ impl World {
                 link.set_down(false);
             }
             3 => {
+                self.has_hung.store(true, Ordering::Relaxed);
                 link.faults.hangs.store(true, Ordering::Relaxed);
                 sleep(self.rng.time(100 * MS)).await;
                 link.faults.hangs.store(false, Ordering::Relaxed);
@@ -243,6 +358,7 @@ fn run(seed: u64) -> u64 {
     runtime.block_on(async {
         let world = World::new(seed);
         join_all((0..TASKS).map(|_| world.task(seed))).await;
+        world.check_end(seed).await;
         *world.reads_count.lock()
     })
 }

@@ -1,7 +1,9 @@
 //! Common test setup: several processes, one store, one data source.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use scatterhoard_client::Cache;
@@ -97,4 +99,20 @@ pub(crate) async fn load_by(
         result
     };
     Ok(cache.get_or_load(&1, loader).await?.as_deref().copied())
+}
+
+/// Drops a call if it is still pending after this number of polls.
+pub(crate) async fn drop_after<T>(
+    mut polls_count: u64,
+    call: impl Future<Output = T>,
+) -> Option<T> {
+    let mut call = Box::pin(call);
+    poll_fn(|cx| {
+        polls_count -= 1;
+        match call.as_mut().poll(cx) {
+            Poll::Pending if polls_count == 0 => Poll::Ready(None),
+            polled => polled.map(Some),
+        }
+    })
+    .await
 }
