@@ -104,6 +104,8 @@ pub enum Feature {
     ManyArguments,
     /// The settings of the databases in the cluster map.
     DatabaseSettings,
+    /// Steps of queues in which dead letters do not take the memory of other tables.
+    LetterBudget,
 }
 
 impl Feature {
@@ -135,6 +137,7 @@ impl Feature {
             Self::DiskLoad | Self::Links | Self::ShortCursors | Self::ManyArguments => {
                 ClusterVersion(4)
             }
+            Self::LetterBudget => ClusterVersion(5),
         }
     }
 
@@ -164,6 +167,7 @@ impl Feature {
             Self::DatabaseSettings => "a setting of the databases",
             Self::Retiring => "a recovery with live replicas",
             Self::WholeRuns => "a forwarded command for a whole partition",
+            Self::LetterBudget => "a separate limit for dead letters",
             Self::OneMaster => "one master",
             Self::Links => "a report about links",
             Self::TimeReset => "a step back of the time",

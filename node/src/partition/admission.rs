@@ -170,11 +170,13 @@ impl Partition {
                 *buffer = converted;
                 Write::Restore { key, payload: buffer, expiry, replace, access }
             }
-            Write::UpdatePending { bucket, request, .. } => Write::UpdatePending {
-                bucket,
-                request,
-                bytes_max: self.memory.pending_bucket_bytes_max(),
-            },
+            Write::UpdatePending { bucket, request, .. } => {
+                let bytes_max = self.memory.pending_bucket_bytes_max();
+                match self.allows(Feature::LetterBudget) {
+                    true => Write::UpdatePendingV5 { bucket, request, bytes_max },
+                    false => Write::UpdatePending { bucket, request, bytes_max },
+                }
+            }
             _ if let Some(checked) = write.with_checked_bounds()
                 && self.allows(Feature::CheckedLexBounds) =>
             {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::changes::Change;
 use crate::codec::{InvalidEncoding, Reader, VERSION, put_count, put_u64};
+use crate::dead_letters::{DeadLetters, LetterBudget};
 use crate::producers::Producers;
 use crate::query::{error, put_error};
 use crate::reply::row_bytes;
@@ -48,7 +49,7 @@ pub struct Bucket {
     frozen: Option<(BatchNumber, Arc<Vec<BatchRow>>)>,
     confirmed: BatchNumber,
     lease: Option<Lease>,
-    dead_letters: BTreeMap<DeadLetterId, DeadLetter>,
+    dead_letters: DeadLetters,
     last_error: Option<(String, u64)>,
     /// Memory use of `rows`, `frozen` and `dead_letters`.
     bytes: usize,
@@ -71,12 +72,22 @@ struct Lease {
 }
 
 impl Bucket {
-    /// Applies a [`Request`] or a [`RequestV2`].
+    /// Applies a [`Request`] or a [`RequestV2`], with [`LetterBudget::Shared`].
     pub fn apply<'a>(&mut self, request: impl Into<RequestV2<'a>>, context: &Context) -> Reply {
-        match request.into() {
-            RequestV2::V1(request) => self.apply_v1(request, context),
+        self.apply_with(request.into(), context, LetterBudget::Shared)
+    }
+
+    /// Applies a request.
+    pub fn apply_with(
+        &mut self,
+        request: RequestV2<'_>,
+        context: &Context,
+        budget: LetterBudget,
+    ) -> Reply {
+        match request {
+            RequestV2::V1(request) => self.apply_v1(request, context, budget),
             RequestV2::Write { producer, sequence, operations } => {
-                self.write(producer, sequence, operations, context)
+                self.write(producer, sequence, operations, context, budget)
             }
             RequestV2::Take { worker, lease_ms, rows_max, error } => {
                 match self.grant_lease(worker, lease_ms, error, context) {
@@ -87,14 +98,14 @@ impl Bucket {
         }
     }
 
-    fn apply_v1(&mut self, request: Request<'_>, context: &Context) -> Reply {
+    fn apply_v1(&mut self, request: Request<'_>, context: &Context, budget: LetterBudget) -> Reply {
         match request {
             Request::Register => match self.producers.register(context) {
                 Some(producer) => Reply::Registered(producer),
                 None => Reply::Refused(Refusal::TooManyProducers),
             },
             Request::Write { producer, sequence, operations } => {
-                self.write(producer, sequence, operations, context)
+                self.write(producer, sequence, operations, context, budget)
             }
             Request::Take { worker, lease_ms, rows_max, bytes_max, error } => {
                 match self.grant_lease(worker, lease_ms, error, context) {
@@ -107,7 +118,10 @@ impl Bucket {
             }
             Request::Confirm { token, number } => self.confirm(token, number),
             Request::Reject { token, number, row, error } => {
-                self.reject(token, number, &row, error, context)
+                match self.check_batch(token, number) {
+                    Ok(()) => self.reject(&row, error, context, budget),
+                    Err(refusal) => Reply::Refused(refusal),
+                }
             }
             Request::Release { token } => {
                 self.lease.take_if(|lease| lease.token == token);
@@ -135,7 +149,8 @@ impl Bucket {
         match query {
             Query::Row(row) => Answer::Row(self.pending_row(row)),
             Query::DeadLetters { after } => {
-                let letters = self.dead_letters.range((Bound::Excluded(*after), Bound::Unbounded));
+                let letters =
+                    self.dead_letters.by_id().range((Bound::Excluded(*after), Bound::Unbounded));
                 Answer::DeadLetters(
                     letters.take(DEAD_LETTERS_PAGE).map(|(_, letter)| letter.clone()).collect(),
                 )
@@ -156,7 +171,7 @@ impl Bucket {
     pub fn is_idle(&self, now_ms: u64) -> bool {
         let has_lease = self.lease.is_some_and(|lease| lease.until_ms > now_ms);
         let has_rows =
-            !self.rows.is_empty() || self.frozen.is_some() || !self.dead_letters.is_empty();
+            !self.rows.is_empty() || self.frozen.is_some() || !self.dead_letters.by_id().is_empty();
         !has_lease && !has_rows && self.producers.are_idle(now_ms)
     }
 
@@ -166,20 +181,28 @@ impl Bucket {
         sequence: u64,
         operations: Vec<(Row<'_>, impl Into<OperationV2<'a>>)>,
         context: &Context,
+        budget: LetterBudget,
     ) -> Reply {
         match self.producers.begin(producer, sequence, context.now_ms) {
             Ok(None) => {}
             Ok(Some(recorded)) => return Reply::Written(recorded),
             Err(refusal) => return Reply::Refused(refusal),
         }
-        let outcomes =
-            operations.into_iter().map(|(row, operation)| self.add(row, operation.into(), context));
+        let outcomes = operations
+            .into_iter()
+            .map(|(row, operation)| self.add(row, operation.into(), context, budget));
         let outcomes = Outcomes::new(outcomes);
         self.producers.record(producer, sequence, outcomes.clone());
         Reply::Written(outcomes)
     }
 
-    fn add(&mut self, row: Row<'_>, operation: OperationV2<'_>, context: &Context) -> Outcome {
+    fn add(
+        &mut self,
+        row: Row<'_>,
+        operation: OperationV2<'_>,
+        context: &Context,
+        budget: LetterBudget,
+    ) -> Outcome {
         let mut new_row_bytes = row_bytes(row.as_bytes());
         if let Some(pending) = self.rows.get_mut(row.as_bytes()) {
             if let Some(merged) = pending.changes.merge_in_place(&operation) {
@@ -195,8 +218,9 @@ impl Bucket {
         if change_bytes > OPERATION_BYTES_MAX {
             return Outcome::Invalid;
         }
+        let exempt_bytes = self.dead_letters.exempt_bytes(row.table(), budget, context.bytes_max);
         // Merging never needs more memory than the operation itself.
-        if self.bytes + new_row_bytes + change_bytes > context.bytes_max {
+        if self.bytes - exempt_bytes + new_row_bytes + change_bytes > context.bytes_max {
             return Outcome::Full;
         }
         let rows_added = &mut self.rows_added;
@@ -334,15 +358,11 @@ impl Bucket {
 
     fn reject(
         &mut self,
-        token: WorkerToken,
-        number: BatchNumber,
         row: &Row<'_>,
         error: &str,
         context: &Context,
+        budget: LetterBudget,
     ) -> Reply {
-        if let Err(refusal) = self.check_batch(token, number) {
-            return Reply::Refused(refusal);
-        }
         self.record_error(error, context.now_ms);
         let Some((_, rows)) = &mut self.frozen else { return Reply::Rejected };
         let Some(position) = rows.iter().position(|candidate| candidate.row == *row) else {
@@ -352,12 +372,12 @@ impl Bucket {
         self.bytes -= row.memory_bytes();
         // At the limit, the message is left out: the row must leave the batch, and the bucket must stay small.
         let error = truncated(error);
-        let has_space = self.bytes + row.memory_bytes() + error.len() <= context.bytes_max;
-        let error = if has_space { error } else { "" };
+        let bytes = self.bytes + row.memory_bytes() + error.len();
+        let error = budget.kept_error(error, bytes, context.bytes_max);
         let id = DeadLetterId(context.version);
         let letter = DeadLetter { id, row, error: error.to_owned(), rejected_ms: context.now_ms };
         self.bytes += letter.memory_bytes();
-        self.dead_letters.insert(id, letter);
+        self.dead_letters.insert(letter);
         Reply::Rejected
     }
 
@@ -377,14 +397,14 @@ impl Bucket {
         let (mut done_count, mut failed_count) = (0, 0);
         // The last one first: each is put before the pending operations of its row.
         for id in self.selected(selection).into_iter().rev() {
-            let letter = self.dead_letters.remove(&id).expect("selected above");
+            let letter = self.dead_letters.remove(id).expect("selected above");
             match self.prepend(&letter.row) {
                 Ok(()) => {
                     self.bytes -= letter.memory_bytes();
                     done_count += 1;
                 }
                 Err(_) => {
-                    self.dead_letters.insert(id, letter);
+                    self.dead_letters.insert(letter);
                     failed_count += 1;
                 }
             }
@@ -419,7 +439,7 @@ impl Bucket {
 
     fn drop_letters(&mut self, selection: DeadLetterSelection) -> Reply {
         let selected = self.selected(selection);
-        for id in &selected {
+        for &id in &selected {
             let letter = self.dead_letters.remove(id).expect("selected above");
             self.bytes -= letter.memory_bytes();
         }
@@ -428,9 +448,9 @@ impl Bucket {
 
     fn selected(&self, selection: DeadLetterSelection) -> Vec<DeadLetterId> {
         match selection {
-            DeadLetterSelection::All => self.dead_letters.keys().copied().collect(),
+            DeadLetterSelection::All => self.dead_letters.by_id().keys().copied().collect(),
             DeadLetterSelection::One(id) => {
-                self.dead_letters.contains_key(&id).then_some(id).into_iter().collect()
+                self.dead_letters.by_id().contains_key(&id).then_some(id).into_iter().collect()
             }
         }
     }
@@ -474,7 +494,7 @@ impl Bucket {
             operations_count,
             bytes: self.bytes as u64,
             oldest_ms,
-            dead_letters_count: self.dead_letters.len() as u64,
+            dead_letters_count: self.dead_letters.by_id().len() as u64,
             last_error: self.last_error.clone(),
         }
     }
@@ -501,8 +521,8 @@ impl Bucket {
         put_u64(out, lease.worker.0);
         put_u64(out, lease.token.0);
         put_u64(out, lease.until_ms);
-        put_count(out, self.dead_letters.len());
-        self.dead_letters.values().for_each(|letter| letter.encode(out));
+        put_count(out, self.dead_letters.by_id().len());
+        self.dead_letters.by_id().values().for_each(|letter| letter.encode(out));
         put_error(out, &self.last_error);
     }
 
@@ -526,10 +546,10 @@ impl Bucket {
             confirmed,
             frozen: (number.0 != 0).then(|| (number, Arc::new(frozen))),
             lease: (token.0 != 0).then_some(Lease { worker, token, until_ms }),
-            dead_letters: letters.into_iter().map(|letter| (letter.id, letter)).collect(),
             last_error,
             ..Self::default()
         };
+        letters.into_iter().for_each(|letter| bucket.dead_letters.insert(letter));
         for BatchRow { row, changes, operations_count, since_ms } in rows {
             bucket.rows_added += 1;
             let order = bucket.rows_added;
@@ -552,7 +572,7 @@ impl Bucket {
             self.rows.iter().map(|(row, pending)| row_bytes(row) + pending.changes.memory_bytes());
         let frozen =
             self.frozen.iter().flat_map(|(_, rows)| rows.iter()).map(BatchRow::memory_bytes);
-        let letters = self.dead_letters.values().map(DeadLetter::memory_bytes);
+        let letters = self.dead_letters.by_id().values().map(DeadLetter::memory_bytes);
         rows.chain(frozen).chain(letters).sum()
     }
 }

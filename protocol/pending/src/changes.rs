@@ -115,8 +115,16 @@ impl Changes {
     /// The database would reject the changes, or there is a statement without a
     /// [value](OperationV2::StatementWithValue), whose effect is unknown.
     pub fn apply_to(&self, content: Option<RowContent>) -> Result<Option<RowContent>, ApplyError> {
+        self.apply_with_defaults(content, &RowContent::new())
+    }
+
+    pub(crate) fn apply_with_defaults(
+        &self,
+        content: Option<RowContent>,
+        defaults: &RowContent,
+    ) -> Result<Option<RowContent>, ApplyError> {
         self.extended().try_fold(content, |content, (change, Extension { factors, effect })| {
-            effect.as_ref().unwrap_or(change).apply_with(factors, content)
+            effect.as_ref().unwrap_or(change).apply_with(factors, content, defaults)
         })
     }
 
@@ -317,18 +325,19 @@ impl Change {
     /// # Errors
     /// The database would reject the change, or this is a statement, whose effect is unknown.
     pub fn apply_to(&self, content: Option<RowContent>) -> Result<Option<RowContent>, ApplyError> {
-        self.apply_with(&Factors::default(), content)
+        self.apply_with(&Factors::default(), content, &RowContent::new())
     }
 
     fn apply_with(
         &self,
         factors: &Factors,
         content: Option<RowContent>,
+        defaults: &RowContent,
     ) -> Result<Option<RowContent>, ApplyError> {
         let (columns, mut content) = match (self, content) {
             (Self::Update(_), None) | (Self::Delete, _) => return Ok(None),
             (Self::Update(columns), Some(content)) => (columns, content),
-            (Self::Put(columns), content) => (columns, content.unwrap_or_default()),
+            (Self::Put(columns), content) => (columns, content.unwrap_or_else(|| defaults.clone())),
             (Self::Statement { .. }, _) => return Err(ApplyError::Statement),
         };
         for (name, change) in columns {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::codec::{InvalidEncoding, Reader, put_bytes, put_count};
+use crate::counter::linear;
 use crate::json::Node;
 use crate::sizes::{
     COLUMN_CHANGE_BYTES, JSON_BYTES, LIST_CHANGE_BYTES, MAP_CHANGE_BYTES, NAME_BYTES, VALUE_BYTES,
@@ -16,7 +17,7 @@ use crate::{ColumnOperation, Json, Value};
 pub enum ColumnChange {
     /// Replaces the value.
     Set(Value),
-    /// Adds to an integer; `NULL` counts as 0. It is multiplied before if it has a [factor](crate::Factors).
+    /// Adds to a number; `NULL` counts as 0. It is multiplied before if it has a [factor](crate::Factors).
     Add(i64),
     /// Changes a JSON array.
     List(Box<ListChange>),
@@ -79,13 +80,7 @@ impl ColumnChange {
     pub fn apply_to(&self, current: &Value) -> Result<Value, ApplyError> {
         match self {
             Self::Set(value) => Ok(value.clone()),
-            Self::Add(amount) => match current {
-                Value::Null => Ok(Value::Int(*amount)),
-                Value::Int(number) => {
-                    number.checked_add(*amount).map(Value::Int).ok_or(ApplyError::Overflow)
-                }
-                _ => Err(ApplyError::OtherType),
-            },
+            Self::Add(amount) => linear(current, 1, *amount),
             Self::List(change) => change.apply_to(current).map(Value::Json),
             Self::Map(change) => change.apply_to(current).map(Value::Json),
         }
@@ -343,6 +338,8 @@ fn start_document<'a>(
     current: &'a Value,
 ) -> Result<Option<Cow<'a, Json>>, ApplyError> {
     match (start, current) {
+        (None, Value::Json(json)) if json.as_str().trim() == "null" => Ok(None),
+        (None, Value::Text(text)) if text.trim() == "null" => Ok(None),
         (Some(start), _) | (None, Value::Json(start)) => Ok(Some(Cow::Borrowed(start))),
         (None, Value::Text(text)) => match Json::new(&**text) {
             Ok(start) => Ok(Some(Cow::Owned(start))),

@@ -3,6 +3,7 @@
 //! They stand beside a [`Change`], and are no variants of it, because sinks of applications match these exhaustively.
 
 use crate::codec::{InvalidEncoding, Reader, put_count};
+use crate::counter::{linear, multiply_add};
 use crate::operation::{identifier, put_identifier};
 use crate::sizes::{FACTOR_BYTES, heap_bytes};
 use crate::{ApplyError, Change, ColumnChange, Columns, Identifier, MergeError, Value};
@@ -42,10 +43,8 @@ impl Factors {
         change: &ColumnChange,
         current: &Value,
     ) -> Result<Value, ApplyError> {
-        match (self.of(column), change, current) {
-            (Some(factor), ColumnChange::Add(amount), Value::Int(number)) => {
-                multiply_add(*number, factor, *amount).map(Value::Int).ok_or(ApplyError::Overflow)
-            }
+        match (self.of(column), change) {
+            (Some(factor), ColumnChange::Add(amount)) => linear(current, factor, *amount),
             _ => change.apply_to(current),
         }
     }
@@ -148,8 +147,4 @@ impl Extension {
             Change::Delete => Err(InvalidEncoding("extension of a deletion")),
         }
     }
-}
-
-fn multiply_add(number: i64, factor: i64, amount: i64) -> Option<i64> {
-    i64::try_from(i128::from(number) * i128::from(factor) + i128::from(amount)).ok()
 }

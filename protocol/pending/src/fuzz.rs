@@ -20,7 +20,9 @@ pub fn pending(input: &[u8]) {
             check_round_trip(record, reencode_request);
             let context =
                 Context { now_ms: step * 10_000, version: (1 << 40) + step, bytes_max: BYTES_MAX };
-            let reply = bucket.apply(request, &context);
+            let budget =
+                [crate::LetterBudget::Shared, crate::LetterBudget::Separate][input.len() % 2];
+            let reply = bucket.apply_with(request, &context, budget);
             check_round_trip(&encoded(|out| reply.encode(out)), reencode_reply);
             check_bucket(&bucket);
         } else if let Ok(query) = Query::decode(record) {

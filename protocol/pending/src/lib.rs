@@ -17,6 +17,8 @@ mod bucket_name;
 mod changes;
 mod codec;
 mod column;
+mod counter;
+mod dead_letters;
 mod extension;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
@@ -37,6 +39,7 @@ pub use bucket_name::{BucketName, InvalidBucketName, QUEUE_BYTES_MAX};
 pub use changes::{Change, Changes, Columns, RowContent};
 pub use codec::InvalidEncoding;
 pub use column::{ApplyError, ColumnChange, ListChange, MapChange, MergeError};
+pub use dead_letters::{LetterBudget, POSSIBLY_WRITTEN};
 pub use extension::Factors;
 pub use identifier::{IDENTIFIER_BYTES_MAX, Identifier, InvalidIdentifier};
 pub use json::{InvalidJson, JSON_DEPTH_MAX, Json};

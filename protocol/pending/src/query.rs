@@ -100,16 +100,36 @@ impl PendingRow {
         content: Option<RowContent>,
         written: BatchNumber,
     ) -> Result<Option<RowContent>, CombineError> {
+        self.combine_with_defaults(content, written, &RowContent::new())
+    }
+
+    /// As [`Self::combine`]. A row that a pending operation creates starts with these columns.
+    ///
+    /// # Errors
+    /// As [`Self::combine`].
+    pub fn combine_with_defaults(
+        &self,
+        mut content: Option<RowContent>,
+        written: BatchNumber,
+        defaults: &RowContent,
+    ) -> Result<Option<RowContent>, CombineError> {
         if written < self.confirmed {
             return Err(CombineError::Outdated);
         }
-        let is_written = self.frozen.is_none_or(|frozen| frozen <= written);
-        let content = if is_written { content } else { self.frozen_changes.apply_to(content)? };
-        Ok(self.newer_changes.apply_to(content)?)
+        if self.frozen.is_some_and(|frozen| frozen > written) {
+            content = self.frozen_changes.apply_with_defaults(content, defaults)?;
+        }
+        Ok(self.newer_changes.apply_with_defaults(content, defaults)?)
     }
 }
 
 impl DeadLetter {
+    /// Returns true if the database may have the operations already, so that a retry could repeat them.
+    #[must_use]
+    pub fn is_possibly_written(&self) -> bool {
+        self.error.starts_with(crate::POSSIBLY_WRITTEN)
+    }
+
     pub(crate) fn memory_bytes(&self) -> usize {
         DEAD_LETTER_BYTES + self.row.memory_bytes() + self.error.len()
     }

@@ -6,7 +6,9 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use scatterhoard_pending::{Bucket, Context, PRODUCER_IDLE_MS, Query, Refusal, Request, RequestV2};
+use scatterhoard_pending::{
+    Bucket, Context, LetterBudget, PRODUCER_IDLE_MS, Query, Refusal, Request, RequestV2,
+};
 
 use crate::log::codec::{FieldReader, put_bytes, put_count};
 use crate::log::entry::CorruptEntry;
@@ -101,6 +103,7 @@ impl PendingBuckets {
         name: &[u8],
         request: RequestV2<'_>,
         context: Context,
+        budget: LetterBudget,
     ) -> scatterhoard_pending::Reply {
         // First, so that the available memory depends on the log only, not on when active expiry ran.
         self.remove_idle(UnixMillis::new(context.now_ms));
@@ -116,7 +119,7 @@ impl PendingBuckets {
         let others_bytes = self.bytes - stored.bytes;
         let bytes_left = (context.bytes_max * FULL_BUCKETS_MAX).saturating_sub(others_bytes);
         let context = Context { bytes_max: context.bytes_max.min(bytes_left), ..context };
-        let reply = stored.bucket.apply(request, &context);
+        let reply = stored.bucket.apply_with(request, &context, budget);
         if is_new && stored.bucket.is_idle(context.now_ms) {
             self.buckets.remove(name);
             return reply;
@@ -181,12 +184,14 @@ impl Writer<'_> {
         bucket: &[u8],
         request: &[u8],
         bytes_max: u32,
+        budget: LetterBudget,
     ) -> Result<Reply<'static>, CorruptEntry> {
         let request =
             RequestV2::decode(request).map_err(|_| CorruptEntry("invalid request to a queue"))?;
         let (now_ms, version) = (self.stamp.millis(), self.version);
         let context = Context { now_ms, version, bytes_max: bytes_max as usize };
-        let reply = self.table.update_pending(|pending| pending.apply(bucket, request, context));
+        let reply =
+            self.table.update_pending(|pending| pending.apply(bucket, request, context, budget));
         let mut out = Vec::new();
         reply.encode(&mut out);
         Ok(Reply::Bulk(Cow::Owned(out)))

@@ -1,6 +1,7 @@
 //! The writes of a store: for each one its declaration with its encoding, its [description](crate::operation::description), and
 //! the function that executes it. Writes to collections have these in the modules of their types.
 
+use scatterhoard_pending::LetterBudget;
 use scatterhoard_ring::Feature;
 
 use crate::log::step_class::logged_steps;
@@ -116,6 +117,8 @@ logged_steps! {
         /// `bytes_max` is the memory limit of the bucket; 0 if the leader's node has no memory for pending writes. It is
         /// logged, so that all replicas accept the same operations.
         UpdatePending { bytes_max: u32, bucket: &'a [u8], request: &'a [u8] } = 26 in Short,
+        /// As `UpdatePending`, with [`LetterBudget::Separate`]. Leaders log this one from cluster version 5 on.
+        UpdatePendingV5 { bytes_max: u32, bucket: &'a [u8], request: &'a [u8] } = 48 in Short,
 
         /// A step of `MOVE`. Changes no key, and returns `Ok`.
         RecordMove { key: &'a [u8], record: MoveRecord } = 45 in Short,
@@ -286,6 +289,10 @@ impl<'a> Write<'a> {
                 keys: Bucket(bucket), value: Ignored, memory: NotNeeded,
                 changed: Never, events: Nothing, cost: Short, version: OfRequest(request),
             },
+            Self::UpdatePendingV5 { bucket, .. } => write_description! {
+                keys: Bucket(bucket), value: Ignored, memory: NotNeeded,
+                changed: Never, events: Nothing, cost: Short, version: Needs(Feature::LetterBudget),
+            },
             Self::RecordMove { key, .. } => write_description! {
                 keys: Bucket(key), value: Ignored, memory: NotNeeded,
                 changed: Never, events: Nothing, cost: Short, version: Needs(Feature::KeyMoves),
@@ -367,7 +374,10 @@ impl Writer<'_> {
             // The store has the records, so that slots stay small.
             Write::RecordMove { .. } => Ok(Reply::Ok),
             Write::UpdatePending { bucket, request, bytes_max } => {
-                return self.update_pending(bucket, request, *bytes_max);
+                return self.update_pending(bucket, request, *bytes_max, LetterBudget::Shared);
+            }
+            Write::UpdatePendingV5 { bucket, request, bytes_max } => {
+                return self.update_pending(bucket, request, *bytes_max, LetterBudget::Separate);
             }
         };
         Ok(outcome.unwrap_or_else(Reply::Error))

@@ -196,7 +196,8 @@ impl Model {
             | Write::AddToFilter { .. }
             | Write::InsertIntoFilter { .. }
             | Write::RecordMove { .. }
-            | Write::UpdatePending { .. } => {
+            | Write::UpdatePending { .. }
+            | Write::UpdatePendingV5 { .. } => {
                 unreachable!("not among the random changes")
             }
         }

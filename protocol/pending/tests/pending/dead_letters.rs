@@ -1,9 +1,9 @@
 //! Rows that the database rejects, and reads of rows with pending operations.
 
 use scatterhoard_pending::{
-    Answer, Batch, BatchNumber, Change, ColumnChange, CombineError, DeadLetter, DeadLetterId,
-    DeadLetterSelection, ERROR_BYTES_MAX, Operation, Outcome, PendingRow, Query, Reply, Request,
-    RowContent, Value,
+    Answer, Batch, BatchNumber, Bucket, Change, ColumnChange, CombineError, DeadLetter,
+    DeadLetterId, DeadLetterSelection, ERROR_BYTES_MAX, Json, LetterBudget, Operation, Outcome,
+    POSSIBLY_WRITTEN, PendingRow, Query, Reply, Request, Row, RowContent, Value,
 };
 
 use crate::harness::{Harness, add, name, post};
@@ -120,4 +120,68 @@ fn a_read_includes_pending_operations_once() {
     assert_eq!(row.combine(content(10), none), Err(CombineError::Outdated));
     assert_eq!(row.combine(content(12), batch.number), Ok(content(13)));
     assert_eq!(row.combine(None, batch.number), Ok(None), "additions do not create a row");
+}
+
+/// Sends up to `count` of the smallest operations, and rejects them. Returns the number of accepted ones.
+fn reject_deletions(harness: &mut Harness, table: &str, count: i64, error: &str) -> usize {
+    let producer = harness.register();
+    let row = |id: i64| Row::new(table, [("i", id)]).expect("valid");
+    let operations: Vec<_> = (0..count).map(|id| (row(id), Operation::Delete)).collect();
+    let outcomes = harness.write(producer, 1, &operations);
+    while let Reply::Batch(batch) = harness.take(1) {
+        for row in batch.rows.iter().map(|it| it.row.clone()) {
+            harness.apply(Request::Reject { token: batch.token, number: batch.number, row, error });
+        }
+        harness.confirm(&batch);
+    }
+    outcomes.iter().filter(|&&it| it == Outcome::Accepted).count()
+}
+
+#[test]
+fn dead_letters_refuse_only_the_tables_that_cause_them() {
+    let error = POSSIBLY_WRITTEN.repeat(50);
+    for (budget, accepted_count) in [(LetterBudget::Shared, 0), (LetterBudget::Separate, 1)] {
+        let mut harness = Harness { budget, ..Harness::new() };
+        reject_deletions(&mut harness, "healthy", 3, "rare");
+        assert!(reject_deletions(&mut harness, "a", 9000, &error) > 1000);
+        let mut snapshot = Vec::new();
+        harness.bucket.encode(&mut snapshot);
+        harness.bucket = Bucket::decode(&snapshot).unwrap();
+        assert_eq!(reject_deletions(&mut harness, "a", 1, &error), 0);
+        assert_eq!(reject_deletions(&mut harness, "healthy", 1, "rare"), accepted_count);
+
+        reject_deletions(&mut harness, "b", 9000, &error);
+        assert_eq!(
+            reject_deletions(&mut harness, "healthy", 1, "rare"),
+            0,
+            "above twice the limit"
+        );
+        harness.apply(Request::Drop(DeadLetterSelection::All));
+        assert_eq!(reject_deletions(&mut harness, "a", 1, &error), 1);
+    }
+}
+
+#[test]
+fn a_letter_in_a_full_bucket_stays_marked_as_possibly_written() {
+    let mut harness = Harness { budget: LetterBudget::Separate, bytes_max: 2000, ..Harness::new() };
+    reject_deletions(&mut harness, "a", 99, &POSSIBLY_WRITTEN.repeat(50));
+    assert!(letters(&harness).iter().all(DeadLetter::is_possibly_written));
+    assert_eq!(letters(&harness).last().unwrap().error, POSSIBLY_WRITTEN);
+}
+
+#[test]
+fn an_addition_keeps_the_digits_of_a_decimal_number() {
+    let number = |text: &str| Value::Json(Json::new(text).unwrap());
+    let long = |whole: &str| format!("{whole}.{}", "0".repeat(40));
+    let cases = [
+        ("10.50", 1, "11.50"),
+        ("0.75", -1, "-0.25"),
+        ("-0.05", 1, "0.95"),
+        (&long("7"), 3, &long("10")),
+    ];
+    for (current, amount, sum) in cases {
+        assert_eq!(ColumnChange::Add(amount).apply_to(&number(current)), Ok(number(sum)));
+    }
+    assert!(ColumnChange::Add(1).apply_to(&number("[1.5]")).is_err());
+    assert!(ColumnChange::Add(1).apply_to(&Value::Float(1e17)).is_err(), "it would be lost");
 }

@@ -1,8 +1,8 @@
 //! A bucket with its clock and versions, as a partition drives it.
 
 use scatterhoard_pending::{
-    Answer, Batch, Bucket, Context, Identifier, Json, Operation, Outcome, ProducerId, Query, Reply,
-    Request, RequestV2, Row, Statistics, WorkerId,
+    Answer, Batch, Bucket, Context, Identifier, Json, LetterBudget, Operation, Outcome, ProducerId,
+    Query, Reply, Request, RequestV2, Row, Statistics, WorkerId,
 };
 
 pub(crate) struct Harness {
@@ -10,18 +10,25 @@ pub(crate) struct Harness {
     pub(crate) now_ms: u64,
     pub(crate) version: u64,
     pub(crate) bytes_max: usize,
+    pub(crate) budget: LetterBudget,
 }
 
 impl Harness {
     pub(crate) fn new() -> Self {
-        Self { bucket: Bucket::default(), now_ms: 1_000_000, version: 0, bytes_max: 256 << 10 }
+        Self {
+            bucket: Bucket::default(),
+            now_ms: 1_000_000,
+            version: 0,
+            bytes_max: 256 << 10,
+            budget: LetterBudget::Shared,
+        }
     }
 
     pub(crate) fn apply<'a>(&mut self, request: impl Into<RequestV2<'a>>) -> Reply {
         self.version += 1;
         let context =
             Context { now_ms: self.now_ms, version: self.version, bytes_max: self.bytes_max };
-        self.bucket.apply(request, &context)
+        self.bucket.apply_with(request.into(), &context, self.budget)
     }
 
     pub(crate) fn register(&mut self) -> ProducerId {
