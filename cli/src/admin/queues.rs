@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use scatterhoard_api::Queue;
 use scatterhoard_pending::{
     Answer, Change, ColumnChange, Columns, DeadLetter, DeadLetterId, DeadLetterSelection, Factors,
@@ -13,18 +13,21 @@ use scatterhoard_pending::{
 use scatterhoard_resp::Value;
 
 use crate::admin::status::format_table;
-use crate::args::{AdminArgs, DeadLetterName, QueuesArgs, QueuesCommand, SelectionArgs};
+use crate::args::{AdminArgs, DeadLetterName, QueueArgs, QueuesArgs, QueuesCommand, SelectionArgs};
 use crate::print_text;
+use crate::remote::databases::{DatabaseName, Databases};
 use crate::remote::redis_connection::RedisConnection;
 
 pub(crate) fn run(args: &QueuesArgs) -> anyhow::Result<ExitCode> {
     match &args.command {
         None => list(&args.admin)?,
-        Some(QueuesCommand::DeadLetters(args)) => {
-            list_dead_letters(&mut RedisConnection::open(&args.admin)?, &args.queue)?;
+        Some(QueuesCommand::DeadLetters(args)) => list_dead_letters(args)?,
+        Some(QueuesCommand::Retry(args)) => {
+            let is_allowed =
+                |letter: &DeadLetter| args.possibly_written || !letter.is_possibly_written();
+            change(&args.selection, Request::Retry, is_allowed, "pending again")?;
         }
-        Some(QueuesCommand::Retry(args)) => change(args, Request::Retry, "pending again")?,
-        Some(QueuesCommand::Drop(args)) => change(args, Request::Drop, "dropped")?,
+        Some(QueuesCommand::Drop(args)) => change(args, Request::Drop, |_| true, "dropped")?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -93,39 +96,62 @@ fn render_queues(queues: &[(String, Queue)]) -> String {
     format_table(&head, queues.iter().map(|(name, queue)| queue_row(name, queue)))
 }
 
-/// The buckets of a queue that have dead letters.
-fn buckets_with_dead_letters(
-    connection: &mut RedisConnection,
-    queue: &str,
-) -> anyhow::Result<Vec<String>> {
-    let buckets = query_queues(connection, Some(queue))?;
-    Ok(buckets.into_iter().filter(|(_, it)| it.dead_letters > 0).map(|(name, _)| name).collect())
+/// A dead letter and its place.
+struct Found {
+    database: DatabaseName,
+    name: DeadLetterName,
+    letter: DeadLetter,
 }
 
-fn list_dead_letters(connection: &mut RedisConnection, queue: &str) -> anyhow::Result<()> {
-    let mut rows = Vec::new();
-    for bucket in buckets_with_dead_letters(connection, queue)? {
-        let number = bucket.rsplit(':').next().unwrap_or_default();
-        for letter in dead_letters(connection, &bucket)? {
-            rows.push(dead_letter_row(number, &letter, now_ms()));
+/// Returns the dead letters of a queue, those of each bucket in their order.
+fn find_dead_letters(databases: &mut Databases, args: &QueueArgs) -> anyhow::Result<Vec<Found>> {
+    let mut names = databases.names();
+    names.retain(|&name| args.database.is_none_or(|it| it == name));
+    let mut found = Vec::new();
+    // The statistics are sums over all databases.
+    for (bucket, sum) in query_queues(databases.any_key(), Some(&args.queue))? {
+        let number = bucket.rsplit(':').next().unwrap_or_default().parse()?;
+        let end = found.len() as u64 + sum.dead_letters;
+        for &database in &names {
+            if found.len() as u64 >= end {
+                break;
+            }
+            let letters = dead_letters(databases, database, &bucket);
+            for letter in letters.with_context(|| format!("database {database}"))? {
+                let name = DeadLetterName { bucket: number, id: letter.id.0 };
+                found.push(Found { database, name, letter });
+            }
         }
     }
-    print_text(&match rows.is_empty() {
-        true => format!("no dead letters in {queue}\n"),
-        false => {
-            format_table(&["ID", "ROW", "OPERATIONS", "AGE", "ERROR", "CHANGES"], rows.into_iter())
-        }
+    Ok(found)
+}
+
+fn list_dead_letters(args: &QueueArgs) -> anyhow::Result<()> {
+    let found = find_dead_letters(&mut Databases::open(&args.admin)?, args)?;
+    let mut head = vec!["ID", "ROW", "OPERATIONS", "AGE", "ERROR", "CHANGES"];
+    head.extend(
+        found.iter().any(|it| it.database != DatabaseName::Number(0)).then_some("DATABASE"),
+    );
+    let rows = found.iter().map(|it| dead_letter_row(it, now_ms())[..head.len()].to_vec());
+    print_text(&match found.is_empty() {
+        true => format!("no dead letters in {}\n", args.queue),
+        false => format_table(&head, rows),
     });
     Ok(())
 }
 
-fn dead_letters(connection: &mut RedisConnection, bucket: &str) -> anyhow::Result<Vec<DeadLetter>> {
+fn dead_letters(
+    databases: &mut Databases,
+    database: DatabaseName,
+    bucket: &str,
+) -> anyhow::Result<Vec<DeadLetter>> {
     let mut all = Vec::<DeadLetter>::new();
     loop {
         let after = all.last().map_or(DeadLetterId(0), |letter| letter.id);
         let mut query = Vec::new();
         Query::DeadLetters { after }.encode(&mut query);
-        let answer = connection.call(&[b"HOARD.PENDING.READ", bucket.as_bytes(), &query])?;
+        let answer =
+            databases.call(database, &[b"HOARD.PENDING.READ", bucket.as_bytes(), &query])?;
         let Value::Bulk(answer) = answer else { bail!("unexpected reply of the node") };
         match Answer::decode(&answer).context("unexpected reply of the node")? {
             Answer::DeadLetters(page) if page.is_empty() => return Ok(all),
@@ -135,15 +161,16 @@ fn dead_letters(connection: &mut RedisConnection, bucket: &str) -> anyhow::Resul
     }
 }
 
-fn dead_letter_row(bucket: &str, letter: &DeadLetter, now_ms: u64) -> Vec<String> {
+fn dead_letter_row(Found { database, name, letter }: &Found, now_ms: u64) -> [String; 7] {
     let changes: Vec<_> = letter.row.changes.iter().map(format_change).collect();
-    vec![
-        format!("{bucket}-{}", letter.id.0),
+    [
+        format!("{}-{}", name.bucket, name.id),
         format_row(&letter.row.row),
         letter.row.operations_count.to_string(),
         format_age(now_ms.saturating_sub(letter.rejected_ms) / 1000),
         one_line(&letter.error),
         changes.join("; "),
+        database.to_string(),
     ]
 }
 
@@ -151,34 +178,43 @@ fn dead_letter_row(bucket: &str, letter: &DeadLetter, now_ms: u64) -> Vec<String
 fn change(
     args: &SelectionArgs,
     request: impl Fn(DeadLetterSelection) -> Request<'static>,
+    is_allowed: impl Fn(&DeadLetter) -> bool,
     done: &str,
 ) -> anyhow::Result<()> {
-    let mut connection = RedisConnection::open(&args.admin)?;
-    let selected: Vec<(String, DeadLetterSelection)> = match args.ids.is_empty() {
-        true => {
-            let buckets = buckets_with_dead_letters(&mut connection, &args.queue)?;
-            buckets.into_iter().map(|bucket| (bucket, DeadLetterSelection::All)).collect()
-        }
-        false => {
-            let name = |&DeadLetterName { bucket, id }: &DeadLetterName| {
-                (format!("{}:{bucket}", args.queue), DeadLetterSelection::One(DeadLetterId(id)))
-            };
-            args.ids.iter().map(name).collect()
-        }
-    };
+    let mut databases = Databases::open(&args.queue.admin)?;
+    let found = find_dead_letters(&mut databases, &args.queue)?;
+    let is_ambiguous = |name| found.iter().filter(|it| it.name == name).count() > 1;
+    ensure!(
+        !args.ids.iter().copied().any(is_ambiguous),
+        "an id exists in several databases: add --database"
+    );
+    let is_named = |it: &&Found| args.ids.is_empty() || args.ids.contains(&it.name);
     let (mut done_sum, mut failed_sum) = (0, 0);
-    for (bucket, selection) in selected {
-        let mut encoded = Vec::new();
-        request(selection).encode(&mut encoded);
-        let reply = connection.call(&[b"HOARD.PENDING", bucket.as_bytes(), &encoded]);
-        let reply = reply.with_context(|| format!("{done_sum} {done}, then bucket {bucket}"))?;
-        let Value::Bulk(reply) = reply else { bail!("unexpected reply of the node") };
-        match Reply::decode(&reply).context("unexpected reply of the node")? {
-            Reply::DeadLetters { done_count, failed_count } => {
-                done_sum += done_count;
-                failed_sum += failed_count;
+    for letters in found.chunk_by(|a, b| a.database == b.database && a.name.bucket == b.name.bucket)
+    {
+        let bucket = format!("{}:{}", args.queue.queue, letters[0].name.bucket);
+        // The last one first, as in `All`: each is put before the pending operations of its row.
+        let selected = letters.iter().rev().filter(is_named).filter(|it| is_allowed(&it.letter));
+        let mut selections: Vec<_> =
+            selected.map(|it| DeadLetterSelection::One(it.letter.id)).collect();
+        if args.ids.is_empty() && selections.len() == letters.len() {
+            selections = vec![DeadLetterSelection::All];
+        }
+        for selection in selections {
+            let mut encoded = Vec::new();
+            request(selection).encode(&mut encoded);
+            let reply = databases
+                .call(letters[0].database, &[b"HOARD.PENDING", bucket.as_bytes(), &encoded]);
+            let reply =
+                reply.with_context(|| format!("{done_sum} {done}, then bucket {bucket}"))?;
+            let Value::Bulk(reply) = reply else { bail!("unexpected reply of the node") };
+            match Reply::decode(&reply).context("unexpected reply of the node")? {
+                Reply::DeadLetters { done_count, failed_count } => {
+                    done_sum += done_count;
+                    failed_sum += failed_count;
+                }
+                other => bail!("unexpected reply of the node: {other:?}"),
             }
-            other => bail!("unexpected reply of the node: {other:?}"),
         }
     }
     let mut report = format!("{done_sum} {done}\n");
@@ -186,6 +222,13 @@ fn change(
         let _infallible = writeln!(
             report,
             "{failed_sum} remain: they cannot be combined with newer operations on their rows yet"
+        );
+    }
+    if let count @ 1.. = found.iter().filter(is_named).filter(|it| !is_allowed(&it.letter)).count()
+    {
+        let _infallible = writeln!(
+            report,
+            "{count} remain: the database may have them already; see --possibly-written"
         );
     }
     print_text(&report);
@@ -270,7 +313,7 @@ pub(crate) fn format_age(seconds: u64) -> String {
 }
 
 fn one_line(text: &str) -> String {
-    text.split_whitespace().collect::<Vec<_>>().join(" ")
+    text.replace(char::is_control, " ").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 fn text(value: &Value) -> String {

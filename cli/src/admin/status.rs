@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use scatterhoard_api::{
     ClusterStatus, DataFolder, DatabaseUsage, FailedReplica, HitRatioEstimate, LaggingFollower,
-    Level, LostGroup, Member, MemberState, Partition, Status,
+    Level, LostGroup, Member, MemberState, Partition, Queues, Status,
 };
 
 use crate::admin;
@@ -17,6 +17,7 @@ use crate::output::numbers::{format_bytes, format_share};
 use crate::output::terminal;
 use crate::print_text;
 use crate::remote::http_client::HttpClient;
+use crate::remote::queries::get_json;
 
 /// Prints the cluster status and its problems. Exits with 0 if the node answered, even if there are problems.
 pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
@@ -48,6 +49,10 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     if overview.cluster.members.iter().any(|it| it.compression.is_some()) {
         overview.compression = compression::summary(client).ok();
     }
+    // The summary knows only the replicas of this node. In a cluster with problems, the query could wait long.
+    if overview.cluster.summary.level == Level::Ok {
+        overview.queues = get_json(client, "/api/queues").unwrap_or_default();
+    }
     print_text(&overview.render());
     Ok(ExitCode::SUCCESS)
 }
@@ -60,7 +65,15 @@ fn parse(response: &str) -> anyhow::Result<Overview> {
     };
     cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
     let hit_ratios = cluster.hit_ratio_estimate.take().into_iter().collect();
-    Ok(Overview { id, name, cluster, data_folders, compression: None, hit_ratios })
+    Ok(Overview {
+        id,
+        name,
+        cluster,
+        data_folders,
+        compression: None,
+        hit_ratios,
+        queues: Queues::new(),
+    })
 }
 
 fn describe_usage(usage: &DatabaseUsage) -> String {
@@ -92,6 +105,7 @@ struct Overview {
     compression: Option<String>,
     /// Of this node and the other leaders.
     hit_ratios: Vec<HitRatioEstimate>,
+    queues: Queues,
 }
 
 impl Overview {
@@ -271,6 +285,10 @@ impl Overview {
                 let _infallible = write!(lines, "; not replaced: {reason}");
             }
             lines.push('\n');
+        }
+        for (name, _) in self.queues.iter().filter(|(_, queue)| queue.dead_letters > 0) {
+            let _infallible =
+                writeln!(lines, "the queue {name} has dead letters: see `hoard queues`");
         }
         lines += &persistence::problems(&self.data_folders);
         lines.extend(self.cluster.partitioning.as_ref().and_then(balancing::ids_warning));

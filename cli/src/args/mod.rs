@@ -35,7 +35,9 @@ pub(crate) use self::generated::{CompletionsArgs, ManArgs};
 pub(crate) use self::import::ImportArgs;
 pub(crate) use self::node::{CheckConfigArgs, Layer, NodeArgs};
 pub(crate) use self::node_flags::{NodeSettings, Ports, port_offset};
-pub(crate) use self::queues::{DeadLetterName, QueuesArgs, QueuesCommand, SelectionArgs};
+pub(crate) use self::queues::{
+    DeadLetterName, QueueArgs, QueuesArgs, QueuesCommand, SelectionArgs,
+};
 pub(crate) use self::tls::TlsArgs;
 pub(crate) use self::values::{BoundedInt, LogFilter};
 
@@ -162,7 +164,7 @@ pub(crate) enum Command {
     /// For each queue: the rows and operations that wait for a worker, their memory, the age of the oldest one, the
     /// rejected rows (dead letters), and the last error of a worker.
     ///
-    /// A restricted user needs `~* +hoard.queues +hoard.pending.read +hoard.pending`.
+    /// A restricted user needs `~* +hoard.queues +hoard.pending.read +hoard.pending`, and `+select` for other databases.
     Queues(QueuesArgs),
     /// Show or change which writes survive a stop of all nodes
     ///

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use clap::{Args, Subcommand};
 
 use super::admin::AdminArgs;
+use crate::remote::databases::DatabaseName;
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
@@ -25,7 +26,7 @@ pub(crate) enum QueuesCommand {
     /// Write rejected rows again, for example after a correction in the database
     ///
     /// Their operations are written after those that were written meanwhile, and can overwrite newer values.
-    Retry(SelectionArgs),
+    Retry(RetryArgs),
     /// Delete rejected rows. All their operations are lost, also the valid ones
     Drop(SelectionArgs),
 }
@@ -36,22 +37,32 @@ pub(crate) struct QueueArgs {
     #[arg(value_name = "QUEUE")]
     pub(crate) queue: String,
 
+    /// Only the queue in this database of the cluster, as shown by `hoard queues dead-letters` [default: all]
+    #[arg(long, value_name = "DB")]
+    pub(crate) database: Option<DatabaseName>,
+
     #[command(flatten)]
     pub(crate) admin: AdminArgs,
 }
 
 #[derive(Args)]
 pub(crate) struct SelectionArgs {
-    /// Name of the queue, as shown by `hoard queues`
-    #[arg(value_name = "QUEUE")]
-    pub(crate) queue: String,
+    #[command(flatten)]
+    pub(crate) queue: QueueArgs,
 
     /// Ids of the rows, as shown by `hoard queues dead-letters` [default: all]
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "ID", help_heading = None)]
     pub(crate) ids: Vec<DeadLetterName>,
+}
+
+#[derive(Args)]
+pub(crate) struct RetryArgs {
+    /// Also the rows that are marked "possibly written". Check first that the database lacks their operations
+    #[arg(long)]
+    pub(crate) possibly_written: bool,
 
     #[command(flatten)]
-    pub(crate) admin: AdminArgs,
+    pub(crate) selection: SelectionArgs,
 }
 
 /// A dead letter: its bucket, `-`, and its id in the bucket.

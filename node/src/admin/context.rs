@@ -15,7 +15,7 @@ use crate::admin::auth_throttle::AuthThrottle;
 use crate::admin::availability::AvailabilityLog;
 use crate::admin::events::EventLog;
 use crate::admin::history::History;
-use crate::admin::risks::StalledQueues;
+use crate::admin::risks::QueueSearch;
 use crate::admin::startup::Startup;
 use crate::control::context::ControlContext;
 use crate::invalidation::context::InvalidationContext;
@@ -34,7 +34,7 @@ pub(crate) struct AdminContext {
     pub(crate) invalidation: Arc<InvalidationContext>,
     pub(crate) control: Arc<ControlContext>,
     pub(super) availability: AvailabilityLog,
-    pub(super) stalled_queues: StalledQueues,
+    pub(super) queue_search: QueueSearch,
     pub(super) startup: Startup,
     pub(crate) auth_throttle: AuthThrottle,
     /// Limits the warnings about HTTP requests that were denied.
@@ -138,7 +138,7 @@ impl AdminContext {
             startup: Startup::new(control.shared.is_persistent()),
             control,
             availability: AvailabilityLog::default(),
-            stalled_queues: StalledQueues::default(),
+            queue_search: QueueSearch::default(),
             auth_throttle: AuthThrottle::default(),
             denied_log_limiter: LogLimiter::default(),
             events: EventLog::default(),

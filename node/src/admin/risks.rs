@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
 use crate::admin::status;
+use crate::admin::summary::QueueProblems;
 use crate::clock::WallClock as _;
 use crate::control::clock_step;
 use crate::control::health;
@@ -20,15 +21,12 @@ use crate::partition::{queues, start_time};
 /// Age at which a pending write counts as stalled. Workers write within seconds.
 const STALLED_AFTER: Duration = Duration::from_secs(60);
 
-/// Minimum interval between two searches for stalled queues. Each visits all slots of this node.
+/// Minimum interval between two searches for problems of queues. Each visits all slots of this node.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A queue, and the age of its oldest pending write.
-type Stalled = (String, Duration);
-
-/// Time and result of the last search for a stalled queue.
+/// Time and result of the last search for problems of queues.
 #[derive(Default)]
-pub(crate) struct StalledQueues(Mutex<Option<(Instant, Option<Stalled>)>>);
+pub(crate) struct QueueSearch(Mutex<Option<(Instant, QueueProblems)>>);
 
 /// Number of further nodes that may fail, whichever they are, before some Raft group has no majority.
 pub(super) fn tolerated_failures(core: &AdminContext, map: &ClusterMap) -> usize {
@@ -95,24 +93,30 @@ pub(super) fn time_ahead(core: &AdminContext) -> Option<Duration> {
     (ahead_ms > start_time::AHEAD_MS_MAX).then(|| Duration::from_millis(ahead_ms))
 }
 
-/// The queue with the oldest pending write in the replicas of this node, if that write is stalled.
-pub(super) fn stalled_queue(core: &AdminContext) -> Option<Stalled> {
+/// The problems of the queues in the replicas of this node.
+pub(super) fn queue_problems(core: &AdminContext) -> QueueProblems {
     if core.partitions.memory.pending_bytes() == 0 {
-        return None;
+        return QueueProblems::default();
     }
-    let (mut last, now) = (core.stalled_queues.0.lock(), Instant::now());
+    let (mut last, now) = (core.queue_search.0.lock(), Instant::now());
     last.take_if(|(at, _)| now - *at >= SEARCH_INTERVAL);
     last.get_or_insert_with(|| (now, search(core, now))).1.clone()
 }
 
-fn search(core: &AdminContext, now: Instant) -> Option<Stalled> {
-    let routes = core.partitions.routing.load();
-    let ages = routes.all_local().flat_map(|partition| {
+fn search(core: &AdminContext, now: Instant) -> QueueProblems {
+    let mut problems = QueueProblems::default();
+    for partition in core.partitions.routing.load().all_local() {
         let time = partition.time(now);
-        let queues = queues::queues(&partition.store.lock(), time).into_iter();
-        queues.filter_map(move |(name, it)| {
-            Some((name, Duration::from_millis(time.millis().saturating_sub(it.oldest_ms?))))
-        })
-    });
-    ages.max_by_key(|&(_, age)| age).filter(|&(_, age)| age >= STALLED_AFTER)
+        for (name, queue) in queues::queues(&partition.store.lock(), time) {
+            let age_ms = queue.oldest_ms.map_or(0, |it| time.millis().saturating_sub(it));
+            let age = Duration::from_millis(age_ms);
+            if age >= problems.stalled.as_ref().map_or(STALLED_AFTER, |&(_, oldest)| oldest) {
+                problems.stalled = Some((name.clone(), age));
+            }
+            if queue.dead_letters_count > 0 {
+                problems.with_dead_letters.get_or_insert(name);
+            }
+        }
+    }
+    problems
 }

@@ -188,7 +188,7 @@ fn facts(
         replicas: usize::from(map.settings.replicas).min(active_count),
         missing_replicas: usize::from(map.settings.replicas).saturating_sub(active_count),
         tolerated_failures: risks::tolerated_failures(core, map),
-        stalled_queue: risks::stalled_queue(core),
+        queues: risks::queue_problems(core),
         lost_groups: core
             .control
             .recovery

@@ -15,6 +15,14 @@ pub(crate) struct Summary {
     pub(crate) command: Option<String>,
 }
 
+/// Queues whose writes do not reach their database.
+#[derive(Clone, Debug, Default)]
+pub(super) struct QueueProblems {
+    /// A queue that makes no progress, and the age of its oldest write.
+    pub(super) stalled: Option<(String, Duration)>,
+    pub(super) with_dead_letters: Option<String>,
+}
+
 /// Facts about the cluster, as one node sees it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
@@ -26,8 +34,7 @@ pub(super) struct Facts {
     pub(super) missing_replicas: usize,
     /// Number of further nodes that may fail before some Raft group has no majority.
     pub(super) tolerated_failures: usize,
-    /// A queue of pending writes that makes no progress, and the age of its oldest write.
-    pub(super) stalled_queue: Option<(String, Duration)>,
+    pub(super) queues: QueueProblems,
     /// Raft groups that wait for nodes, because a majority of their replicas is lost.
     pub(super) lost_groups: Vec<String>,
     pub(super) leaderless_count: usize,
@@ -274,7 +281,7 @@ impl Facts {
             );
             return Some((text, Some("hoard node --join ADDRESS")));
         }
-        if let Some((queue, age)) = &self.stalled_queue {
+        if let Some((queue, age)) = &self.queues.stalled {
             let text = format!(
                 "All requests are served, but the queue {queue} has a write that has waited {} min for its database.",
                 age.as_secs() / 60
@@ -286,9 +293,15 @@ impl Facts {
             let text = format!("All requests are served. Too slow to lead partitions: {members}.");
             return Some((text, None));
         }
-        let reason = self.not_ready.first()?;
-        let text = format!("All requests are served, but the cluster is not complete: {reason}.");
-        Some((text, Some("hoard ready --wait 60s")))
+        if let Some(reason) = self.not_ready.first() {
+            let text =
+                format!("All requests are served, but the cluster is not complete: {reason}.");
+            return Some((text, Some("hoard ready --wait 60s")));
+        }
+        // Last, because they stay until an operator acts, and would hide other problems.
+        let queue = self.queues.with_dead_letters.as_ref()?;
+        let text = format!("All requests are served, but the queue {queue} has dead letters.");
+        Some((text, Some("hoard queues")))
     }
 }
 
@@ -343,7 +356,10 @@ mod tests {
         let text = "All requests are served, but each partition has 2 of 3 replicas. The next failure can stop the cluster.";
         check(&two, Level::Warning, text, Some("hoard node --join ADDRESS"));
         let stalled = Facts {
-            stalled_queue: Some(("likes".to_owned(), Duration::from_secs(130))),
+            queues: QueueProblems {
+                stalled: Some(("likes".to_owned(), Duration::from_secs(130))),
+                with_dead_letters: None,
+            },
             ..facts()
         };
         let text = "All requests are served, but the queue likes has a write that has waited 2 min for its database.";

@@ -81,11 +81,41 @@ pub(crate) fn find(
 
 /// Fails if the server is another one than this member. The flag is false if it does not show that.
 pub(crate) fn connect(endpoint: &Endpoint, member: &Member) -> anyhow::Result<(Connection, bool)> {
+    connect_to_port(endpoint, member, ServerInfo::is_standalone)
+}
+
+/// Connects to the cluster port of a member.
+pub(crate) fn find_cluster_port(
+    contact: &Contact,
+    client: &HttpClient,
+    member: &Member,
+) -> anyhow::Result<Connection> {
+    let mut first_error = None;
+    for location in
+        candidates(&member.listen, None, &client.addr).iter().filter_map(|it| it.parse().ok())
+    {
+        match connect_to_port(&contact.endpoint(location, client), member, |it| !it.is_standalone())
+        {
+            Ok((connection, is_checked)) if is_checked || first_error.is_none() => {
+                return Ok(connection);
+            }
+            Ok(_) => {}
+            Err(error) => first_error = first_error.or(Some(error)),
+        }
+    }
+    Err(first_error.unwrap_or_else(|| anyhow!("{} has no cluster port", member.name)))
+}
+
+fn connect_to_port(
+    endpoint: &Endpoint,
+    member: &Member,
+    has_mode: fn(&ServerInfo) -> bool,
+) -> anyhow::Result<(Connection, bool)> {
     let mut connection = Connection::open(endpoint)?;
     let info = ServerInfo::parse(connection.query_one(&[b"INFO", b"server"])?);
     let Ok(info) = info else { return Ok((connection, false)) };
     ensure!(
-        info.run_id().is_some_and(|id| id.contains(&member.node)) && info.is_standalone(),
+        info.run_id().is_some_and(|id| id.contains(&member.node)) && has_mode(&info),
         "from this machine, {endpoint} is not the Redis port of the node {}",
         member.name
     );
