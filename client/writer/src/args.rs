@@ -1,11 +1,13 @@
 //! The command line.
 
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 #[cfg(feature = "tls")]
 use scatterhoard_client::TlsConfig;
+use scatterhoard_writes::SqlOptions;
 
 /// Writes pending operations of a Scatterhoard cluster to a database, each exactly once.
 ///
@@ -56,6 +58,36 @@ pub(crate) struct DatabaseArgs {
     #[arg(long, value_name = "URL", required = true)]
     #[arg(env = "HOARD_WRITER_DATABASE", hide_env_values = true)]
     pub(crate) database: Option<String>,
+    /// PostgreSQL: the schema of the tables [default: the search path, then ?schema= of the URL]
+    ///
+    /// The tables of this program stay where they are.
+    #[arg(long, value_name = "NAME")]
+    schema: Option<String>,
+    /// PostgreSQL: the zone of `timestamp` columns and their defaults, such as Europe/Berlin [default: UTC]
+    #[arg(long, value_name = "ZONE")]
+    time_zone: Option<String>,
+    /// PostgreSQL: wait with an error if row-level security applies, instead of missing the rows that it hides
+    #[arg(long)]
+    row_security_off: bool,
+    /// SQLite: write times as Django and Rails do, 2026-12-23 01:20:42, instead of RFC 3339
+    #[arg(long)]
+    sqlite_times: bool,
+}
+
+impl DatabaseArgs {
+    pub(crate) fn options(&self) -> SqlOptions {
+        let mut options = SqlOptions::new();
+        if let Some(schema) = &self.schema {
+            options = options.schema(schema);
+        }
+        if let Some(zone) = &self.time_zone {
+            options = options.time_zone(zone);
+        }
+        if self.row_security_off {
+            options = options.row_security_off();
+        }
+        if self.sqlite_times { options.sqlite_times() } else { options }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -66,6 +98,8 @@ pub(crate) struct WorkArgs {
     #[arg(long, value_name = "ADDRESS", num_args = 1.., required = true, value_delimiter = ',')]
     pub(crate) nodes: Vec<String>,
     /// User of the cluster. It needs the rules +cluster|slots +hoard.pending ~QUEUE:*
+    ///
+    /// With +hoard.pending.read, it detects more batches that the database or the cluster has lost.
     #[arg(long, value_name = "NAME", env = "HOARD_WRITER_USER")]
     pub(crate) user: Option<String>,
     /// Password of that user, or of the cluster
@@ -86,6 +120,17 @@ pub(crate) struct WorkArgs {
     /// Milliseconds between two batches of a part of a queue, in which operations are merged
     #[arg(long, value_name = "MS", default_value = "1000", value_parser = milliseconds)]
     pub(crate) period: Duration,
+    /// Reject keys that are not in the form of their column, such as "17" for an integer [default: a warning]
+    ///
+    /// A queue takes two forms of a key for two rows, and does not keep their order.
+    #[arg(long)]
+    pub(crate) strict_keys: bool,
+    /// Serve /metrics, /health and /ready: PORT on loopback, or HOST:PORT [default: off]
+    ///
+    /// /health answers while the program runs. /ready answers 503 while the cluster or the database makes batches fail. The
+    /// port has no password, and shows neither URLs nor texts of errors.
+    #[arg(long, value_name = "ADDRESS", env = "HOARD_WRITER_HTTP", value_parser = listen_address)]
+    pub(crate) http: Option<SocketAddr>,
     #[cfg(feature = "tls")]
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
@@ -137,6 +182,12 @@ pub(crate) struct ReplayArgs {
     /// The files, in this order
     #[arg(value_name = "FILE", required = true)]
     pub(crate) files: Vec<PathBuf>,
+}
+
+fn listen_address(text: &str) -> Result<SocketAddr, &'static str> {
+    let on_loopback = text.parse().ok().map(|port| (Ipv4Addr::LOCALHOST, port).into());
+    let address = on_loopback.or_else(|| text.to_socket_addrs().ok()?.next());
+    address.ok_or("expected a port, or an address like 0.0.0.0:9100")
 }
 
 fn milliseconds(text: &str) -> Result<Duration, std::num::ParseIntError> {

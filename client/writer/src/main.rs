@@ -1,6 +1,7 @@
 //! The program `hoard-writer`: writes the pending operations of a cluster, or fallback files, to a database.
 
 mod args;
+mod http;
 
 use std::fs;
 use std::io::IsTerminal as _;
@@ -10,9 +11,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::{CommandFactory as _, Parser as _};
-use futures_util::future::select_all;
+use futures_util::future::{OptionFuture, select_all};
 use scatterhoard_client::{Cluster, Config};
-use scatterhoard_writes::{Reason, Replay, ReplayEvent, SqlSink, SqlTable, Worker, Writes};
+use scatterhoard_writes::{
+    Reason, Replay, ReplayEvent, SqlOptions, SqlSink, SqlTable, Worker, Writes,
+};
 use serde::Deserialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
@@ -54,9 +57,23 @@ async fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("hoard-writer: {error:#}");
+            eprintln!("hoard-writer: {}", describe(&error));
             ExitCode::FAILURE
         }
+    }
+}
+
+/// Joins an error and its causes. Those of sqlx repeat their causes, and end with a line of PostgreSQL's source code.
+fn describe(error: &anyhow::Error) -> String {
+    let causes = error.chain().map(ToString::to_string);
+    let joined =
+        causes.reduce(
+            |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") },
+        );
+    let text = joined.unwrap_or_default();
+    match text.rsplit_once(" at line ") {
+        Some((start, line)) if line.parse::<u32>().is_ok() => start.to_owned(),
+        _ => text,
     }
 }
 
@@ -71,6 +88,7 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
         Some(path) => read_allow_file(path)?,
         None => AllowFile::default(),
     };
+    let server = OptionFuture::from(args.http.map(http::Server::bind)).await.transpose()?;
     let mut config = Config::new(args.nodes);
     config.user = args.user.filter(|user| !user.is_empty());
     // A user without a password still needs to log in.
@@ -80,7 +98,9 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
         config.tls = args.tls.into_config();
     }
     let cluster = Cluster::connect_with(config).await.context("cannot connect to the cluster")?;
-    let sink = connect(args.database).await?;
+    let options = args.database.options();
+    let options = if args.strict_keys { options.strict_keys() } else { options };
+    let sink = connect(&args.database, options).await?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut workers = Vec::new();
@@ -97,7 +117,9 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
         info!(queue, "started");
     }
     let denials = workers.iter().map(|(_, worker)| Box::pin(worker.permission_denied()));
+    let serving = OptionFuture::from(server.as_ref().map(|it| it.serve(&workers)));
     let result = tokio::select! {
+        Some(never) = serving => match never {},
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
         (error, index, _) = select_all(denials) => {
@@ -113,7 +135,8 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
 }
 
 async fn replay(args: ReplayArgs) -> anyhow::Result<()> {
-    let table = SqlTable::new(connect(args.database).await?, &args.table)?;
+    let table =
+        SqlTable::new(connect(&args.database, args.database.options()).await?, &args.table)?;
     let replay = Replay::new(args.files, table).on_event(|event| {
         if let ReplayEvent::DamagedLine { file, line, error } = event {
             eprintln!("{}:{line}: {error}", file.display());
@@ -128,10 +151,11 @@ async fn replay(args: ReplayArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn connect(args: DatabaseArgs) -> anyhow::Result<SqlSink> {
-    let url = args.database.expect("a required argument");
-    let connected = SqlSink::connect(&url).await;
-    connected.map_err(|error: Reason| anyhow!(error).context("cannot connect to the database"))
+async fn connect(args: &DatabaseArgs, options: SqlOptions) -> anyhow::Result<SqlSink> {
+    let url = args.database.as_ref().expect("a required argument");
+    let failed = |context| move |error: Reason| anyhow!(error).context(context);
+    let sink = SqlSink::connect(url).await.map_err(failed("cannot connect to the database"))?;
+    sink.with_options(options).await.map_err(failed("cannot apply the options for the database"))
 }
 
 fn read_allow_file(path: &Path) -> anyhow::Result<AllowFile> {

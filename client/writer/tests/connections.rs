@@ -28,9 +28,14 @@ fn tls_is_used_if_it_is_required_or_offered() {
     assert!(output.starts_with("1 rows inserted"), "{output}");
     replay(&url).expect("encrypted");
     let error = replay(&format!("{url}?sslmode=disable")).expect_err("the server requires it");
-    assert!(error.contains("no encryption"), "{error}");
+    assert!(error.matches("no encryption").count() == 1 && !error.contains("at line"), "{error}");
     let error = replay(&format!("{url}?sslmode=verify-full")).expect_err("self-signed");
     assert!(error.contains("certificate"), "{error}");
+    replay(&format!("{url}?ssl=true&channel_binding=require")).expect("encrypted");
+    for query in ["sslrootcert=system", "sslmode=require&sslrootcert=/dev/null"] {
+        let error = replay(&format!("{url}?{query}")).expect_err("no CA has issued it");
+        assert!(error.contains("certificate") || error.contains("no CAs"), "{error}");
+    }
 }
 
 #[test]

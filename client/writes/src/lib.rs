@@ -100,6 +100,8 @@ mod transactional;
 #[cfg(feature = "cluster")]
 mod transport;
 #[cfg(feature = "cluster")]
+mod warnings;
+#[cfg(feature = "cluster")]
 mod worker;
 #[cfg(feature = "cluster")]
 mod writes;
@@ -115,7 +117,7 @@ pub use replay::{
 pub use retry::Retry;
 pub use sink::Sink;
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
-pub use sql::{JsonRow, MIGRATIONS_TABLE, SqlSink, SqlTable};
+pub use sql::{JsonRow, MIGRATIONS_TABLE, SqlOptions, SqlSink, SqlTable};
 #[cfg(all(feature = "cache", any(feature = "postgres", feature = "sqlite")))]
 pub use sql::{SqlSource, SqlSourceError};
 pub use stats::Report;

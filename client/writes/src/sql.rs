@@ -10,7 +10,7 @@ use sqlx::PgPool;
 use sqlx::SqlitePool;
 use sqlx::migrate::{MigrateError, Migrator};
 
-use crate::{BatchCounts, Reason, SinkError, TransactionalSink};
+use crate::{BatchCounts, Reason, SinkError, TransactionalSink, Writes};
 
 mod bulk;
 mod catalog;
@@ -21,14 +21,20 @@ mod direct;
 mod fields;
 #[cfg(feature = "cache")]
 mod finite;
+mod keys;
+mod loads;
+mod locks;
 mod migrations;
 mod numbers;
+mod options;
 mod plan;
 #[cfg(feature = "postgres")]
 mod postgres;
 mod record;
 mod rejected;
 mod render;
+#[cfg(feature = "cache")]
+mod restored;
 mod rows;
 mod session;
 #[cfg(feature = "cache")]
@@ -37,11 +43,15 @@ mod source;
 mod sqlite;
 mod statement_error;
 mod table;
+mod transactions;
 mod values;
 
-use database::{Database, Form};
+use catalog::Catalog;
+use database::Database;
+use loads::Form;
 use migrations::APPLICATION_TABLE;
 pub use migrations::MIGRATIONS_TABLE;
+pub use options::SqlOptions;
 #[cfg(feature = "cache")]
 pub use source::{SqlSource, SqlSourceError};
 pub use table::{JsonRow, SqlTable};
@@ -58,7 +68,8 @@ pub use table::{JsonRow, SqlTable};
 ///
 /// A number or text that a column would round or truncate is rejected, with the name of the column. PostgreSQL parses a text
 /// for a column of another type, such as `uuid`. SQLite has no type for points in time: they are stored as text,
-/// `2026-12-23T01:20:42.123456+00:00`, which can be compared and is understood by its date functions.
+/// `2026-12-23T01:20:42.123456+00:00`, which can be compared and is understood by its date functions. See
+/// [`SqlOptions`] for other forms.
 ///
 /// A row that the database rejects does not stop the others. Errors that can pass, such as a lost connection, a full disk,
 /// a deadlock, or a missing table or right, are no rejections: the batch waits.
@@ -104,11 +115,12 @@ impl SqlSink {
     /// The URL is invalid or of another database, or the database cannot be reached.
     pub async fn connect(url: &str) -> Result<Self, Reason> {
         #[cfg(feature = "postgres")]
-        if url.starts_with("postgres:") || url.starts_with("postgresql:") {
-            // PgBouncer refuses this parameter. Each transaction sets it.
-            let options = url.parse::<sqlx::postgres::PgConnectOptions>()?.extra_float_digits(None);
-            let pool = Database::<sqlx::Postgres>::connect(options).await?;
-            return Ok(Self::postgres(pool).await?);
+        if let Some(url) = postgres::url::parse(url) {
+            let postgres::url::Url { options, schema } = url?;
+            let sink = Self::postgres(Database::<sqlx::Postgres>::connect(options).await?).await?;
+            return sink
+                .with_options(SqlOptions { last_schema: schema, ..SqlOptions::new() })
+                .await;
         }
         #[cfg(feature = "sqlite")]
         if url.starts_with("sqlite:") {
@@ -125,8 +137,10 @@ impl SqlSink {
     /// The tables could not be created.
     #[cfg(feature = "postgres")]
     pub async fn postgres(pool: PgPool) -> Result<Self, MigrateError> {
-        migrations::migrate(&pool, &Self::migrator(), MIGRATIONS_TABLE).await?;
-        Ok(Self { database: AnyDatabase::Postgres(Arc::new(Database::new(pool))) })
+        migrations::create_own_tables(&pool).await?;
+        Ok(Self {
+            database: AnyDatabase::Postgres(Arc::new(Database::new(pool, Catalog::default()))),
+        })
     }
 
     /// Uses an existing pool for SQLite, and creates the tables of [`Self::migrator`].
@@ -135,8 +149,24 @@ impl SqlSink {
     /// The tables could not be created.
     #[cfg(feature = "sqlite")]
     pub async fn sqlite(pool: SqlitePool) -> Result<Self, MigrateError> {
-        migrations::migrate(&pool, &Self::migrator(), MIGRATIONS_TABLE).await?;
-        Ok(Self { database: AnyDatabase::Sqlite(Arc::new(Database::new(pool))) })
+        migrations::create_own_tables(&pool).await?;
+        Ok(Self {
+            database: AnyDatabase::Sqlite(Arc::new(Database::new(pool, Catalog::default()))),
+        })
+    }
+
+    /// Returns a sink with the same pool and these settings.
+    ///
+    /// # Errors
+    /// A setting is not for this kind of database, its schema or time zone does not exist, or the database cannot be reached.
+    pub async fn with_options(&self, options: SqlOptions) -> Result<Self, Reason> {
+        let database = match &self.database {
+            #[cfg(feature = "postgres")]
+            AnyDatabase::Postgres(old) => AnyDatabase::Postgres(old.with_options(options).await?),
+            #[cfg(feature = "sqlite")]
+            AnyDatabase::Sqlite(old) => AnyDatabase::Sqlite(old.with_options(options).await?),
+        };
+        Ok(Self { database })
     }
 
     /// Applies the SQL files in a directory that are not applied yet, and returns their versions.
@@ -185,11 +215,31 @@ impl SqlSink {
     ) -> Result<(Option<RowContent>, BatchNumber), Reason> {
         with_database!(self, database => database.load(row, &bucket, Form::Values).await)
     }
+
+    /// Returns a row as it will be after all pending operations. A row that they create has the constant defaults of its table.
+    ///
+    /// # Errors
+    /// See [`Writes::load`].
+    pub async fn load_with_pending(
+        &self,
+        writes: &Writes,
+        row: &Row<'_>,
+    ) -> Result<Option<RowContent>, Reason> {
+        Ok(with_database!(self, database => database.load_with_pending(writes, row, Form::Values).await)?.content)
+    }
 }
 
 impl TransactionalSink for SqlSink {
     async fn fence(&self, bucket: &str, token: WorkerToken) -> Result<BatchNumber, SinkError> {
         with_database!(self, database => database.fence(bucket, token).await)
+    }
+
+    async fn last_written_batch(
+        &self,
+        bucket: &str,
+        _token: WorkerToken,
+    ) -> Result<BatchNumber, SinkError> {
+        with_database!(self, database => database.last_written_batch(bucket).await)
     }
 
     async fn write(&self, bucket: &str, batch: &Batch) -> Result<BatchCounts, SinkError> {

@@ -21,6 +21,19 @@ pub trait TransactionalSink: Send + Sync + 'static {
         token: WorkerToken,
     ) -> impl Future<Output = Result<BatchNumber, SinkError>> + Send;
 
+    /// Returns the number of the last written batch, or 0. Workers ask every ten seconds, to detect a database that has lost
+    /// batches. The default is [`Self::fence`]; a read is enough.
+    ///
+    /// # Errors
+    /// See [`SinkError`].
+    fn last_written_batch(
+        &self,
+        bucket: &str,
+        token: WorkerToken,
+    ) -> impl Future<Output = Result<BatchNumber, SinkError>> + Send {
+        self.fence(bucket, token)
+    }
+
     /// Writes a batch in one transaction: stores its number in the receipt, which must have the token of the batch and a
     /// lower number; then writes the rows in their order. A batch without rows stores its number, too.
     ///
@@ -51,6 +64,8 @@ pub struct BatchCounts {
     pub statements: u64,
     /// Rows with changes to columns that had no effect, because the row does not exist.
     pub missing_rows: u64,
+    /// Rows whose changes or deletions had no effect, and that row-level security may hide.
+    pub possibly_hidden_rows: u64,
 }
 
 /// Error of a [`TransactionalSink`]. It shows if the transaction was committed.

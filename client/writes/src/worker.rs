@@ -3,8 +3,8 @@
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::warnings::Warnings;
 use crate::{BatchCounts, TransactionalSink, Transport, Writes};
 
 mod allow_list;
@@ -69,6 +70,7 @@ pub struct Worker {
     report: Arc<Mutex<WorkerReport>>,
     /// The first `NOPERM` of the cluster.
     denial: Arc<SetOnce<Error>>,
+    failing_count: Arc<AtomicUsize>,
 }
 
 /// Error of [`Worker::flush_and_shutdown`]: the worker has stopped before everything was written. Nothing is lost: the
@@ -101,8 +103,10 @@ pub struct WorkerReport {
     pub rejected_rows: u64,
     /// Errors after which a batch is repeated.
     pub failures: u64,
-    /// Written operations that may be written again, because their partition lost its majority before the confirmation.
+    /// Operations that may be written twice, because their partition has lost the confirmation of a batch.
     pub possibly_repeated_operations: u64,
+    /// Times that the database lacked batches of a bucket which it had committed. Their operations are lost.
+    pub outdated_receipts: u64,
 }
 
 /// Builder for a [`Worker`]: allowed tables and statements, limits and times.
@@ -129,11 +133,16 @@ struct Shared<S> {
     rows_max: u32,
     /// Permits for work on a bucket. Without one, leases are not renewed, so other workers get them.
     permits: Semaphore,
+    /// The same for buckets whose last step failed, so that they do not delay the others.
+    retry_permits: Semaphore,
     report: Arc<Mutex<WorkerReport>>,
     /// The first `NOPERM` of the cluster.
     denial: Arc<SetOnce<Error>>,
     /// Buckets whose last step failed.
-    failing_count: AtomicUsize,
+    failing_count: Arc<AtomicUsize>,
+    /// True if the user of the cluster may not read buckets.
+    is_query_denied: AtomicBool,
+    warnings: Warnings,
 }
 
 impl Worker {
@@ -155,6 +164,12 @@ impl Worker {
     #[must_use]
     pub fn report(&self) -> WorkerReport {
         *self.report.lock()
+    }
+
+    /// Returns the number of buckets, of 64, whose last step failed in the cluster or in the database.
+    #[must_use]
+    pub fn failing_buckets(&self) -> usize {
+        self.failing_count.load(Relaxed)
     }
 
     /// Waits until the cluster refuses a request because its user lacks a permission, and returns the error. The worker
@@ -233,7 +248,7 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
         Self { rows_max: rows_max.max(1), ..self }
     }
 
-    /// Sets the maximum number of concurrent transactions. Default: 4.
+    /// Sets the maximum number of concurrent transactions. Default: 4. As many can repeat failed batches beside them.
     pub fn concurrency(self, concurrency: usize) -> Self {
         Self { concurrency: concurrency.clamp(1, usize::from(BucketNumber::COUNT)), ..self }
     }
@@ -255,10 +270,14 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
             timeout: self.timeout,
             rows_max: self.rows_max,
             permits: Semaphore::new(self.concurrency),
+            retry_permits: Semaphore::new(self.concurrency),
             report: Arc::clone(&report),
             denial: Arc::default(),
-            failing_count: AtomicUsize::new(0),
+            failing_count: Arc::default(),
+            is_query_denied: AtomicBool::new(false),
+            warnings: Warnings::default(),
         });
+        shared.register_counters();
         let (flush, stop) = (CancellationToken::new(), CancellationToken::new());
         let unflushed_count = Arc::new(AtomicUsize::new(BucketNumber::COUNT.into()));
         let mut tasks = JoinSet::new();
@@ -271,7 +290,16 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
             tasks.spawn(work(worker, flush.clone(), stop.clone(), Arc::clone(&unflushed_count)));
         }
         let denial = Arc::clone(&shared.denial);
-        Worker { tasks: Mutex::new(tasks), flush, unflushed_count, stop, report, denial }
+        let failing_count = Arc::clone(&shared.failing_count);
+        Worker {
+            tasks: Mutex::new(tasks),
+            flush,
+            unflushed_count,
+            stop,
+            report,
+            denial,
+            failing_count,
+        }
     }
 }
 
@@ -301,8 +329,10 @@ async fn work<S: TransactionalSink>(
     let mut is_next_new = false;
     while !stop.is_cancelled() {
         let (is_flushing, next) = {
-            let _permit = shared.permits.acquire().await;
+            let permits = if worker.is_failing() { &shared.retry_permits } else { &shared.permits };
+            let _permit = permits.acquire().await;
             let is_flushing = flush.is_cancelled();
+            worker.is_ending = is_flushing || stop.is_cancelled();
             if is_flushing {
                 worker.take_over();
             }
@@ -334,6 +364,19 @@ impl<S> Shared<S> {
         pause.min(RETRY_PAUSE_MAX)
     }
 
+    /// An alert on the increase of a counter needs its 0.
+    fn register_counters(&self) {
+        for name in [
+            "scatterhoard_worker_operations_total",
+            "scatterhoard_worker_rejected_rows_total",
+            "scatterhoard_worker_possibly_repeated_operations_total",
+            "scatterhoard_worker_outdated_receipts_total",
+            "scatterhoard_worker_failures_total",
+        ] {
+            self.count(name, 0);
+        }
+    }
+
     fn count_written(&self, batch: &Batch, counts: BatchCounts, duration: Duration) {
         let operations = batch.rows.iter().map(|row| row.operations_count).sum();
         let rows = batch.rows.len() as u64;
@@ -360,6 +403,11 @@ impl<S> Shared<S> {
     fn count_possibly_repeated(&self, operations: u64) {
         self.count("scatterhoard_worker_possibly_repeated_operations_total", operations);
         self.report.lock().possibly_repeated_operations += operations;
+    }
+
+    fn count_outdated_receipt(&self) {
+        self.count("scatterhoard_worker_outdated_receipts_total", 1);
+        self.report.lock().outdated_receipts += 1;
     }
 
     fn count_failure(&self) {

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use scatterhoard_client::Cluster;
 use scatterhoard_metrics::Series;
 use scatterhoard_pending::{
-    Answer, BatchNumber, BucketNumber, Changes, ColumnOperation, CombineError, Identifier,
+    Answer, BatchNumber, BucketNumber, Change, Changes, ColumnOperation, CombineError, Identifier,
     InvalidIdentifier, InvalidJson, InvalidRow, Json, Operation, OperationV2, PendingRow, Query,
     Row, RowContent, Value,
 };
@@ -77,6 +77,14 @@ struct Shared {
     timeout: Duration,
     when_full: WhenFull,
     workers: RunningWorkers,
+}
+
+/// A row with its pending operations.
+pub(crate) struct Loaded {
+    pub(crate) content: Option<RowContent>,
+    /// True if one of them puts or deletes the row. The database may still reject that.
+    #[cfg_attr(not(any(feature = "postgres", feature = "sqlite")), expect(dead_code))]
+    pub(crate) is_provisional: bool,
 }
 
 enum WhenFull {
@@ -340,6 +348,7 @@ impl Writes {
     }
 
     /// Returns the content of a row as it will be after all pending operations, also while a worker writes them.
+    /// A row that they create lacks the defaults of its table, so prefer `SqlSink::load_with_pending`.
     ///
     /// `load` gets the name of a bucket. It returns the content in the database, and the number of the bucket's last batch,
     /// both from the same SQL statement or snapshot. All columns that have operations are needed. `SqlSink::load` does that:
@@ -367,18 +376,37 @@ impl Writes {
         E: Into<Reason>,
         F: Future<Output = Result<(Option<RowContent>, BatchNumber), E>>,
     {
+        let no_defaults = std::future::ready(Ok(RowContent::new()));
+        Ok(self.load_with_defaults(row, load, no_defaults).await?.content)
+    }
+
+    /// As [`Self::load`]. `defaults` is awaited only if a pending operation may create the row.
+    pub(crate) async fn load_with_defaults<E, F>(
+        &self,
+        row: &Row<'_>,
+        load: impl Fn(String) -> F,
+        defaults: impl Future<Output = Result<RowContent, Reason>>,
+    ) -> Result<Loaded, Reason>
+    where
+        E: Into<Reason>,
+        F: Future<Output = Result<(Option<RowContent>, BatchNumber), E>>,
+    {
         let bucket = self.producer(row).bucket();
-        let mut attempts_count = 1;
-        loop {
+        for _ in 0..LOAD_ATTEMPTS_MAX {
             let (content, written) = load(bucket.to_owned()).await.map_err(Into::into)?;
-            match self.pending(row).await?.combine(content, written) {
-                Ok(content) => return Ok(content),
+            let pending = self.pending(row).await?;
+            if written < pending.confirmed {
                 // A batch was confirmed meanwhile.
-                Err(CombineError::Outdated) if attempts_count < LOAD_ATTEMPTS_MAX => {}
-                Err(error) => return Err(error.into()),
+                continue;
             }
-            attempts_count += 1;
+            let is_provisional = [&pending.frozen_changes, &pending.newer_changes]
+                .iter()
+                .any(|it| it.iter().any(|(change, _)| !matches!(change, Change::Update(_))));
+            let defaults = if is_provisional { defaults.await? } else { RowContent::new() };
+            let content = pending.combine_with_defaults(content, written, &defaults)?;
+            return Ok(Loaded { content, is_provisional });
         }
+        Err(CombineError::Outdated.into())
     }
 
     /// Returns the pending operations of a row, to combine them with its content in the database: see

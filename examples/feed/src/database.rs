@@ -73,7 +73,7 @@ async fn enable_wal(pool: &AnyPool) -> Result<(), sqlx::Error> {
 
 /// The table `posts` behind a cache. Posts are written at once; their likes change only through `writes`.
 pub(crate) fn posts(sink: &SqlSink, writes: &Writes) -> SqlSource<Id> {
-    let posts = SqlSource::new(sink.clone(), |&id| Row::new("posts", [("id", id)]));
+    let posts = SqlSource::new(sink.clone(), |&id| Row::new("posts", [("id", id)])).whole_rows();
     posts.read_only(["likes"]).with_pending(writes)
 }
 

@@ -73,7 +73,10 @@ impl<D: Dialect> Session<'_, D> {
         for Group { table, items } in groups {
             for items in items.chunks(ROWS_MAX) {
                 match table {
-                    Some(table) if items.len() > 1 => self.write_group(table, items).await?,
+                    Some(table) if items.len() > 1 => {
+                        let written = self.write_group(table, items).await;
+                        written.map_err(|error| error.at(format_args!("table {}", table.name)))?;
+                    }
                     _ => self.write_change(items[0].row, items[0].change, items[0].factors).await?,
                 }
             }
@@ -88,6 +91,7 @@ impl<D: Dialect> Session<'_, D> {
     ) -> Result<(), StatementError> {
         let mut updates = Vec::with_capacity(items.len());
         for &Item { row, change, factors } in items {
+            self.check_key(table, row)?;
             if let Change::Update(columns) | Change::Put(columns) = change {
                 updates.push(Update { row, columns, factors });
             }
@@ -99,7 +103,11 @@ impl<D: Dialect> Session<'_, D> {
         let missing = self.update_all(table, &updates).await?;
         match items[0].change {
             Change::Put(_) => self.create_all(table, &missing).await?,
-            _ => self.counts.missing_rows += missing.len() as u64,
+            change => {
+                for update in missing {
+                    self.check_unmatched(table, update.row, change).await?;
+                }
+            }
         }
         Ok(())
     }
@@ -116,7 +124,28 @@ impl<D: Dialect> Session<'_, D> {
                 "DELETE FROM {table} AS target WHERE ({names}) IN (SELECT {values} FROM {input})"
             )
         })?;
-        self.execute(&delete).await.map(drop)
+        let is_partial = self.execute(&delete).await? < rows.len() as u64;
+        if is_partial && table.has_row_security { Err(one_by_one()) } else { Ok(()) }
+    }
+
+    /// Returns the positions of the rows that exist, in the order of their keys. `lock`: the end of the statement.
+    pub(super) async fn sorted_positions(
+        &mut self,
+        table: &Table,
+        rows: &[&Row<'_>],
+        lock: &str,
+    ) -> Result<Vec<usize>, StatementError> {
+        let (input, key) = Input::with_keys::<D>(table, rows)?;
+        let order = key.iter().map(|(column, _)| column.as_str()).collect::<Vec<_>>().join(", ");
+        let select = input.statement::<D>(|input| {
+            let join = format!("{input} JOIN {} AS target ON {}", table.name, condition(&key));
+            format!("SELECT {POSITION} FROM {join} ORDER BY {order}{lock}")
+        })?;
+        let position = |row: Vec<Value>| match row[..] {
+            [Value::Int(position)] => usize::try_from(position).ok(),
+            _ => None,
+        };
+        Ok(self.fetch(&select).await?.into_iter().filter_map(position).collect())
     }
 
     /// Locks the rows, and returns the result of [`selected`] for each one that exists.
@@ -226,6 +255,7 @@ impl<D: Dialect> Session<'_, D> {
         key_count: usize,
     ) -> Result<(), StatementError> {
         for rows in rows.chunks(ROWS_MAX) {
+            self.check_sequences(table, rows[0]);
             let (mut input, mut list) = (Input::new(rows.len()), Vec::new());
             for (index, (name, _)) in rows[0].iter().enumerate() {
                 let value = |row: &&TableRow| {

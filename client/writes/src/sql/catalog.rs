@@ -1,14 +1,17 @@
 //! Facts about the schema of the application, and their cache.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_pending::Identifier;
 use tokio::time::Instant;
 
+use super::dialect::Record;
 use super::statement_error::StatementError;
+use crate::SqlOptions;
+use crate::warnings::Warnings;
 
 /// A change of the schema that causes no error is noticed after this time.
 const AGE_MAX: Duration = Duration::from_secs(10);
@@ -22,6 +25,12 @@ pub(super) struct Catalog {
     pub(super) tables: Cached<Table>,
     /// Texts of statements with the types that their parameters need, by the text with the types of the values.
     pub(super) statements: Cached<String>,
+    pub(super) options: SqlOptions,
+    /// The statements for the options that follow each `BEGIN`, each after a semicolon.
+    pub(super) settings: String,
+    /// The schema of the tables of this crate and a dot, if the options put another one before it.
+    pub(super) own_prefix: String,
+    pub(super) warnings: Warnings,
 }
 
 impl Catalog {
@@ -63,7 +72,7 @@ impl<T> Cached<T> {
 }
 
 /// A table or view.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Table {
     /// With quotes.
     pub(super) name: String,
@@ -74,6 +83,14 @@ pub(super) struct Table {
     pub(super) has_triggers: bool,
     /// True if a deletion changes rows that refer to this table.
     pub(super) has_cascades: bool,
+    /// True if policies apply to this user.
+    pub(super) has_row_security: bool,
+    /// True if a trigger of PostgreSQL runs before each update of a row, and can cancel it.
+    pub(super) can_skip_updates: bool,
+    /// True if a trigger or rule can keep a row that is deleted.
+    pub(super) can_skip_deletions: bool,
+    /// The values of the constant defaults, once a load has needed them.
+    pub(super) defaults: OnceLock<Record>,
 }
 
 impl Table {
@@ -92,6 +109,8 @@ impl Table {
 /// The type of a column, without domains.
 #[derive(Debug, Default)]
 pub(super) struct ColumnType {
+    /// The name of the column, as in the schema.
+    pub(super) name: String,
     /// Of the elements, if this is an array.
     pub(super) kind: Kind,
     #[cfg_attr(not(any(feature = "cache", feature = "postgres")), expect(dead_code))]
@@ -105,6 +124,40 @@ pub(super) struct ColumnType {
     pub(super) cast: Option<String>,
     /// `GENERATED ALWAYS AS IDENTITY`.
     pub(super) is_identity: bool,
+    pub(super) default: ColumnDefault,
+    /// True if it is in a unique index that `ON CONFLICT` does not accept: a partial or deferrable one.
+    pub(super) has_special_index: bool,
+    /// True with [`SqlOptions::time_zone`] or [`SqlOptions::sqlite_times`].
+    pub(super) has_time_option: bool,
+}
+
+impl ColumnType {
+    /// Returns true for a date with a time of day.
+    #[cfg(any(feature = "cache", feature = "sqlite"))]
+    pub(super) fn is_timestamp(&self) -> bool {
+        matches!(self.kind, Kind::LocalTimestamp | Kind::Timestamp)
+            || ["DATETIME", "TIMESTAMP"].iter().any(|it| self.declared.starts_with(it))
+    }
+}
+
+/// The value of a column that a new row does not set.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) enum ColumnDefault {
+    #[default]
+    Null,
+    /// An expression with the same value for each row.
+    Constant(String),
+    /// Another expression, such as `now()`.
+    Computed,
+    Sequence,
+    /// The column is computed from others, and cannot be set.
+    Generated,
+}
+
+impl ColumnDefault {
+    pub(super) fn is_computed(&self) -> bool {
+        matches!(self, Self::Computed | Self::Sequence)
+    }
 }
 
 /// The types whose values need checks or conversions.
@@ -121,9 +174,16 @@ pub(super) enum Kind {
     Text(Option<usize>),
     /// `char(n)`.
     PaddedText(Option<usize>),
+    /// `citext`.
+    CaselessText,
+    Uuid,
+    /// With this number of digits after the point.
+    Money(i64),
     Bytes,
     Json,
     Date,
+    /// A time of day without a time zone.
+    LocalTime,
     /// Without a time zone.
     LocalTimestamp,
     Timestamp,
@@ -138,4 +198,9 @@ pub(super) fn quoted_table(name: &str) -> String {
 
 pub(super) fn quoted(name: &Identifier<'_>) -> String {
     format!("\"{name}\"")
+}
+
+/// Any name with quotes.
+pub(super) fn quoted_name(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -4,10 +4,10 @@ use scatterhoard_pending::{ColumnChange, Value};
 use sqlx::error::DatabaseError;
 use sqlx::{Connection, Database, Pool, Transaction};
 
-use super::catalog::{ColumnType, Table};
+use super::catalog::{Catalog, ColumnType, Table};
 use super::render::{Rendered, Template};
 use super::statement_error::StatementError;
-use crate::Reason;
+use crate::{Reason, SqlOptions};
 
 /// A row of a result: names and values of its columns.
 pub(super) type Record = Vec<(String, Value)>;
@@ -36,6 +36,10 @@ pub(super) trait Dialect: Database {
     const BEGIN: &'static str;
     /// Starts a transaction that only reads.
     const BEGIN_READ: &'static str;
+    /// Makes a transaction give up a lock before the database looks for a deadlock. Empty, or it starts with a semicolon.
+    const WAIT_BRIEFLY: &'static str = "";
+    /// Ends [`Self::WAIT_BRIEFLY`].
+    const WAIT_LONG: &'static str = "";
     /// Added to a `SELECT` whose rows will be written.
     const FOR_UPDATE: &'static str;
     /// True for a server, whose connections can hang. An embedded database may exist only in its connection.
@@ -112,9 +116,22 @@ pub(super) trait Dialect: Database {
         statement: Rendered<'_>,
     ) -> impl Future<Output = Result<Vec<Record>, sqlx::Error>> + Send;
 
+    /// Checks the options, and returns an empty catalog for them.
+    fn catalog(
+        pool: &Pool<Self>,
+        options: SqlOptions,
+    ) -> impl Future<Output = Result<Catalog, Reason>> + Send;
+
+    /// Returns true if a table of this crate exists. It needs no right.
+    fn has_table(
+        connection: &mut Self::Connection,
+        name: &'static str,
+    ) -> impl Future<Output = Result<bool, sqlx::Error>> + Send;
+
     /// Reads the definition of a table.
     fn table(
         connection: &mut Self::Connection,
+        catalog: &Catalog,
         name: &str,
     ) -> impl Future<Output = Result<Table, StatementError>> + Send;
 

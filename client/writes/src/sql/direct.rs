@@ -122,7 +122,8 @@ impl<D: Dialect> Database<D> {
     ) -> Result<(u64, Vec<T>), Failure> {
         let mut session = self.begin(connection).await?;
         let (count, records) = session.run(direct).await?;
-        let rows: Result<Vec<T>, _> = records.iter().map(from_record).collect();
+        let rows: Result<Vec<T>, _> =
+            records.iter().map(|it| from_record(it, &self.catalog.options)).collect();
         let rows = rows.map_err(|error| StatementError::Rejected(error.to_string()))?;
         session.commit().await.map_err(Failure::of_commit)?;
         Ok((count, rows))
@@ -136,8 +137,8 @@ impl<D: Dialect> Session<'_, D> {
                 (self.execute_statement(&statement.sql, &statement.parameters).await?, Vec::new())
             }
             Direct::Query(statement) => {
-                let statement =
-                    self.render_statement(&statement.sql, &statement.parameters).await?;
+                let values = self.parameters(&statement.parameters);
+                let statement = self.render_statement(&statement.sql, &values).await?;
                 (0, self.fetch_records(statement).await?)
             }
             Direct::Put(row, changes) => {

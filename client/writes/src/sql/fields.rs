@@ -1,8 +1,8 @@
 //! Conversion of serializable types to rows. Pure.
 
 use scatterhoard_pending::{Identifier, Json, Value};
-use serde::Serialize;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::{DeserializeOwned, Error as _, IgnoredAny, Visitor};
+use serde::{Deserializer, Serialize, forward_to_deserialize_any};
 
 use super::catalog::{ColumnType, Kind, Table};
 use super::dialect::Record;
@@ -12,7 +12,7 @@ use super::record::from_record;
 use super::session::TableRow;
 use super::table::JsonRow;
 use super::values::{document, value};
-use crate::Reason;
+use crate::{Reason, SqlOptions};
 
 /// The fields of a value, in JSON.
 pub(super) struct Fields(JsonRow);
@@ -24,6 +24,18 @@ impl Fields {
             check_finite(record)?;
         }
         Ok(Self(serde_json::from_str(&json)?))
+    }
+
+    pub(super) fn json(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(|json| json.get())
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
     }
 
     /// Returns true if a text would become another value in a column for JSON, if its type is unknown.
@@ -68,7 +80,7 @@ impl Fields {
             return Ok(());
         }
         // A type that cannot be loaded is an error of the load.
-        let Ok(loaded) = from_record::<T>(&record) else { return Ok(()) };
+        let Ok(loaded) = from_record::<T>(&record, &SqlOptions::new()) else { return Ok(()) };
         let Self(loaded) = Self::new(&loaded)?;
         let json_type =
             |fields: &JsonRow, name: &str| match fields.get(name)?.get().bytes().next()? {
@@ -89,8 +101,40 @@ impl Fields {
     }
 }
 
+/// Returns the names and aliases of the fields of a struct; `None` for other types, and with a flattened field.
+pub(super) fn struct_fields<T: DeserializeOwned>() -> Option<&'static [&'static str]> {
+    let mut probe = Probe(None);
+    let _always_an_error = T::deserialize(&mut probe);
+    probe.0
+}
+
+struct Probe(Option<&'static [&'static str]>);
+
+impl<'de> Deserializer<'de> for &mut Probe {
+    type Error = serde_json::Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, Self::Error> {
+        Err(Self::Error::custom(""))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _name: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Self::Error> {
+        self.0 = Some(fields);
+        self.deserialize_any(visitor)
+    }
+
+    forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct newtype_struct seq
+        tuple tuple_struct map enum identifier ignored_any
+    }
+}
+
 /// Returns true for `json` and `jsonb` of PostgreSQL. SQLite stores documents as texts.
-fn has_documents(column: &ColumnType) -> bool {
+pub(super) fn has_documents(column: &ColumnType) -> bool {
     column.kind == Kind::Json && !column.is_array && column.cast.is_some()
 }
 

@@ -43,6 +43,31 @@ const MIGRATIONS: [(i64, &str, &str); 2] = [
     ),
 ];
 
+/// The table that each of these creates.
+const OWN_TABLES: [&str; 2] = ["scatterhoard_batches", "scatterhoard_replays"];
+
+/// Applies the migrations of this crate. A copy of a schema has their tables without their records.
+pub(super) async fn create_own_tables<D: Dialect>(pool: &Pool<D>) -> Result<(), MigrateError>
+where
+    D::Connection: Migrate,
+{
+    let mut migrations: Vec<_> = migrator().iter().cloned().collect();
+    let mut is_complete = true;
+    for (migration, table) in migrations.iter_mut().zip(OWN_TABLES) {
+        if D::has_table(&mut *pool.acquire().await?, table).await? {
+            // Its checksum stays, so that all releases accept the record.
+            migration.sql = "SELECT 1".into_sql_str();
+        } else {
+            is_complete = false;
+        }
+    }
+    match migrate(pool, &Migrator::with_migrations(migrations), MIGRATIONS_TABLE).await {
+        // The user may not add the records.
+        Err(MigrateError::Execute(sqlx::Error::Database(_))) if is_complete => Ok(()),
+        result => result.map(drop),
+    }
+}
+
 /// Applies the migrations that `table` has not recorded, each in a transaction of its own. Returns their versions.
 pub(super) async fn migrate<D: Dialect>(
     pool: &Pool<D>,

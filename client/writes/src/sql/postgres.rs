@@ -17,15 +17,18 @@ use sqlx::{
     PgPool, Postgres, Row as _, Transaction, TypeInfo as _,
 };
 
-use super::catalog::{ColumnType, Table};
+use super::catalog::{Catalog, ColumnType, Table};
 use super::dialect::{Dialect, Parameter, Record, Usage};
 use super::render::{Rendered, Template};
 use super::statement_error::StatementError;
 use super::values::{timestamp, value};
-use crate::Reason;
+use crate::{Reason, SqlOptions};
 
 mod parameters;
+mod settings;
+mod time_texts;
 mod types;
+pub(super) mod url;
 
 /// Makes the texts of floating-point numbers exact, and those of bytes hexadecimal, whatever the server's settings are.
 macro_rules! set_formats {
@@ -55,6 +58,9 @@ impl Dialect for Postgres {
         set_formats!()
     );
     const BEGIN_READ: &'static str = concat!("BEGIN READ ONLY; ", set_formats!());
+    // A fifth of the default of `deadlock_timeout`.
+    const WAIT_BRIEFLY: &'static str = "; SET LOCAL lock_timeout = '200ms'";
+    const WAIT_LONG: &'static str = "; SET LOCAL lock_timeout = '5s'";
     const FOR_UPDATE: &'static str = " FOR NO KEY UPDATE OF target";
     const IS_REMOTE: bool = true;
     const RETURNS_INPUT: bool = true;
@@ -77,6 +83,8 @@ impl Dialect for Postgres {
             | ("55000" | "XX000", _) => StatementError::Rejected,
             // Right, table, schema.
             ("42501" | "42P01" | "3F000", _) => StatementError::Missing,
+            // Lock, statement, deadlock.
+            ("55P03" | "57014" | "40P01", _) => StatementError::Timeout,
             (NAME_IN_USE, _) => StatementError::Unavailable,
             _ if TEMPORARY_CLASSES.iter().any(|class| code.starts_with(class)) => {
                 StatementError::Unavailable
@@ -173,6 +181,7 @@ impl Dialect for Postgres {
     }
 
     /// As JSON, so that columns of any type can be read. The join adds an empty column with the type of each.
+    /// JSON's `null` and `NULL` are not distinguished.
     async fn fetch_records(
         connection: &mut PgConnection,
         mut statement: Rendered<'_>,
@@ -186,8 +195,27 @@ impl Dialect for Postgres {
         rows.iter().map(|row| record(row).map_err(sqlx::Error::Decode)).collect()
     }
 
-    async fn table(connection: &mut PgConnection, name: &str) -> Result<Table, StatementError> {
-        types::table(connection, name).await.map_err(StatementError::new::<Self>)
+    async fn catalog(pool: &PgPool, options: SqlOptions) -> Result<Catalog, Reason> {
+        settings::catalog(pool, options).await
+    }
+
+    async fn has_table(
+        connection: &mut PgConnection,
+        name: &'static str,
+    ) -> Result<bool, sqlx::Error> {
+        let sql = format!("SELECT to_regclass('{name}') IS NOT NULL");
+        connection.fetch_one(AssertSqlSafe(sql)).await?.try_get(0)
+    }
+
+    async fn table(
+        connection: &mut PgConnection,
+        catalog: &Catalog,
+        name: &str,
+    ) -> Result<Table, StatementError> {
+        let error = StatementError::new::<Self>;
+        let table = types::table(connection, &catalog.options, name).await.map_err(error)?;
+        settings::check_table(connection, catalog, name, &table).await.map_err(error)?;
+        Ok(table)
     }
 
     async fn with_parameter_types(

@@ -1,5 +1,8 @@
 //! Conversion of rows to deserializable types. Pure.
 
+use std::borrow::Cow;
+use std::cell::{Cell, RefCell};
+
 use serde::de::value::SeqDeserializer;
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Error as _, IntoDeserializer as _, MapAccess, SeqAccess,
@@ -9,25 +12,87 @@ use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::Error;
 
 use super::dialect::Record;
-use super::values::{hexadecimal, timestamp_text};
-use crate::Value;
+use super::values::{TimeForm, hexadecimal, timestamp_text};
+use crate::{SqlOptions, Value};
+
+mod digits;
+
+use digits::{Digits, expects_decimal};
 
 /// Creates a struct or map from the columns by name, a tuple by position, or another type from the only column.
 ///
 /// # Errors
 /// They name the column that does not fit.
-pub(super) fn from_record<T: DeserializeOwned>(record: &Record) -> Result<T, Error> {
-    T::deserialize(Columns(record))
+pub(super) fn from_record<T: DeserializeOwned>(
+    record: &Record,
+    options: &SqlOptions,
+) -> Result<T, Error> {
+    let mut current = Cow::Borrowed(record);
+    let mut reading = Reading { has_digits: true, ..Reading::default() };
+    // The failed column, its first error, and the forms of a time that it has not had yet.
+    let mut failure: Option<(usize, _, _)> = None;
+    loop {
+        let error = match T::deserialize(Columns(&current, &reading)) {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+        let Some(position) = reading.failed.get() else { return Err(error) };
+        let same = failure.filter(|(failed, ..)| *failed >= position);
+        let (position, error, mut forms) =
+            same.unwrap_or((position, error, TimeForm::all(options).iter()));
+        match forms.find_map(|form| form.of(&record[position].1)) {
+            Some(time) => current.to_mut()[position].1 = time,
+            None if reading.has_digits => reading.has_digits = false,
+            None => return Err(error),
+        }
+        failure = Some((position, error, forms));
+        reading = Reading { has_digits: reading.has_digits, ..Reading::default() };
+    }
+}
+
+/// Returns the type of the field for each of these columns, without an end.
+#[cfg(feature = "cache")]
+pub(super) fn field_types<T: DeserializeOwned>(
+    columns: &super::session::TableRow,
+) -> impl Iterator<Item = FieldType> + use<T> {
+    let record: Record =
+        columns.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
+    let reading = Reading::default();
+    let _later_ones_are_unknown = T::deserialize(Columns(&record, &reading));
+    reading.types.take().into_iter().chain(std::iter::repeat(FieldType::Other))
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FieldType {
+    /// An integer, `bool`, `String`, or `None`.
+    Plain,
+    Double,
+    Other,
+}
+
+/// One attempt to convert a row.
+#[derive(Default)]
+struct Reading {
+    /// True if decimal types get texts.
+    has_digits: bool,
+    /// For each column that was read.
+    types: RefCell<Vec<FieldType>>,
+    /// The position of the column that did not fit.
+    failed: Cell<Option<usize>>,
 }
 
 /// The remaining columns of a row.
-struct Columns<'de>(&'de [(String, Value)]);
+struct Columns<'de>(&'de [(String, Value)], &'de Reading);
 
 impl<'de> Columns<'de> {
     fn next<T>(&mut self, read: impl FnOnce(Column<'de>) -> Result<T, Error>) -> Result<T, Error> {
         let [(name, value), rest @ ..] = self.0 else { return Err(Error::custom("no column")) };
         self.0 = rest;
-        read(Column(value)).map_err(|error| Error::custom(format_args!("column {name}: {error}")))
+        self.1.types.borrow_mut().push(FieldType::Other);
+        read(Column(value, self.1)).map_err(|error| {
+            self.1.failed.set(Some(self.1.types.borrow().len() - 1));
+            Error::custom(format_args!("column {name}: {error}"))
+        })
     }
 
     fn only<T>(mut self, read: impl FnOnce(Column<'de>) -> Result<T, Error>) -> Result<T, Error> {
@@ -80,6 +145,9 @@ impl<'de> Deserializer<'de> for Columns<'de> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if self.0.len() == 1 && self.1.has_digits && expects_decimal(&visitor) {
+            return self.only(|column| column.deserialize_any(visitor));
+        }
         visitor.visit_map(self)
     }
 
@@ -131,7 +199,13 @@ impl<'de> Deserializer<'de> for Columns<'de> {
 }
 
 /// A value whose type depends on the field: SQLite has neither truth values nor JSON documents.
-struct Column<'de>(&'de Value);
+struct Column<'de>(&'de Value, &'de Reading);
+
+impl Column<'_> {
+    fn note(&self, field: FieldType) {
+        *self.1.types.borrow_mut().last_mut().expect("added before the column is read") = field;
+    }
+}
 
 type Document<'de> = serde_json::Deserializer<serde_json::de::StrRead<'de>>;
 
@@ -147,8 +221,9 @@ fn parse<'de, T>(
 
 /// Implements methods for numbers. Those that fit neither `i64` nor `f64` are texts.
 macro_rules! deserialize_numbers {
-    ($($method:ident => $visit:ident),*) => {$(
+    ($field:ident: $($method:ident => $visit:ident),*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+            self.note(FieldType::$field);
             match self.0 {
                 Value::Text(text) => match text.parse() {
                     Ok(number) => visitor.$visit(number),
@@ -172,6 +247,9 @@ impl<'de> Deserializer<'de> for Column<'de> {
                 Ok(number) => visitor.visit_u64(number),
                 Err(_) => visitor.visit_i64(*number),
             },
+            Value::Float(number) if self.1.has_digits && expects_decimal(&visitor) => {
+                visitor.visit_string(number.to_string())
+            }
             Value::Float(number) => visitor.visit_f64(*number),
             Value::Text(text) => visitor.visit_str(text),
             Value::Bytes(bytes) => {
@@ -180,11 +258,15 @@ impl<'de> Deserializer<'de> for Column<'de> {
             Value::Timestamp(micros) => {
                 visitor.visit_string(timestamp_text(*micros).map_err(Error::custom)?)
             }
-            Value::Json(json) => parse(json.as_str(), |json| json.deserialize_any(visitor)),
+            Value::Json(json) => match Digits::new(json.as_str()).filter(|_| self.1.has_digits) {
+                Some(digits) => digits.deserialize_any(visitor),
+                None => parse(json.as_str(), |json| json.deserialize_any(visitor)),
+            },
         }
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.note(FieldType::Plain);
         match self.0 {
             Value::Int(number @ 0..=1) => visitor.visit_bool(*number == 1),
             _ => self.deserialize_any(visitor),
@@ -193,6 +275,7 @@ impl<'de> Deserializer<'de> for Column<'de> {
 
     /// The text that the database parses for the column.
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.note(FieldType::Plain);
         match self.0 {
             Value::Int(number) => visitor.visit_string(number.to_string()),
             Value::Float(number) => visitor.visit_string(number.to_string()),
@@ -206,7 +289,10 @@ impl<'de> Deserializer<'de> for Column<'de> {
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.0 {
-            Value::Null => visitor.visit_none(),
+            Value::Null => {
+                self.note(FieldType::Plain);
+                visitor.visit_none()
+            }
             Value::Json(json) if json.as_str() == "null" => visitor.visit_none(),
             _ => visitor.visit_some(self),
         }
@@ -276,12 +362,14 @@ impl<'de> Deserializer<'de> for Column<'de> {
         visitor.visit_unit()
     }
 
-    deserialize_numbers! {
+    deserialize_numbers! { Plain:
         deserialize_i8 => visit_i8, deserialize_i16 => visit_i16, deserialize_i32 => visit_i32,
         deserialize_i64 => visit_i64, deserialize_i128 => visit_i128, deserialize_u8 => visit_u8,
         deserialize_u16 => visit_u16, deserialize_u32 => visit_u32, deserialize_u64 => visit_u64,
-        deserialize_u128 => visit_u128, deserialize_f32 => visit_f32, deserialize_f64 => visit_f64
+        deserialize_u128 => visit_u128
     }
+    deserialize_numbers! { Other: deserialize_f32 => visit_f32 }
+    deserialize_numbers! { Double: deserialize_f64 => visit_f64 }
 
     forward_to_deserialize_any! { char str bytes byte_buf unit unit_struct identifier }
 }

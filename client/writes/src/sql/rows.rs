@@ -6,11 +6,12 @@
 use scatterhoard_pending::{
     BatchNumber, Change, ColumnChange, Columns, Factors, Identifier, Row, Value,
 };
+use tracing::warn;
 
-use super::catalog::{ColumnType, Kind, Table, quoted};
+use super::catalog::{ColumnDefault, ColumnType, Kind, Table, quoted};
 use super::dialect::{Dialect, Parameter, Record, Usage};
 use super::render::Template;
-use super::session::{Session, TableRow, Write, rendered};
+use super::session::{Origin, Session, TableRow, Write, rendered};
 use super::statement_error::StatementError;
 
 /// Changes of columns in a row.
@@ -44,23 +45,95 @@ impl<D: Dialect> Session<'_, D> {
         change: &Change,
         factors: &Factors,
     ) -> Result<(), StatementError> {
-        match change {
-            Change::Update(columns) => {
-                if !self.update(Update { row, columns, factors }).await? {
-                    self.counts.missing_rows += 1;
+        let written = async {
+            if let Change::Statement { statement, .. } = change {
+                return self
+                    .execute_statement(&statement.sql, &statement.parameters)
+                    .await
+                    .map(drop);
+            }
+            let table = self.table(row.table()).await?;
+            self.check_key(&table, row)?;
+            let is_matched = match change {
+                Change::Put(columns) => return self.put(Update { row, columns, factors }).await,
+                Change::Update(columns) => self.update(Update { row, columns, factors }).await?,
+                Change::Delete | Change::Statement { .. } => {
+                    let delete = Template::new(format!("DELETE FROM {} AS target", table.name), []);
+                    is_one(self.execute(&with_key::<D>(delete, &table, row)?).await?)?
                 }
-            }
-            Change::Put(columns) => self.put(Update { row, columns, factors }).await?,
-            Change::Delete => {
-                let table = self.table(row.table()).await?;
-                let delete = Template::new(format!("DELETE FROM {} AS target", table.name), []);
-                is_one(self.execute(&with_key::<D>(delete, &table, row)?).await?)?;
-            }
-            Change::Statement { statement, .. } => {
-                self.execute_statement(&statement.sql, &statement.parameters).await?;
-            }
+            };
+            if is_matched { Ok(()) } else { self.check_unmatched(&table, row, change).await }
+        };
+        written.await.map_err(|error| error.at_row(row))
+    }
+
+    /// Finds the reason for which an update or deletion has changed no row.
+    pub(super) async fn check_unmatched(
+        &mut self,
+        table: &Table,
+        row: &Row<'_>,
+        change: &Change,
+    ) -> Result<(), StatementError> {
+        let is_deletion = *change == Change::Delete;
+        let (can_skip, lock) = match is_deletion {
+            true => (table.can_skip_deletions && table.has_row_security, ""),
+            // With the lock, the policies for updates apply.
+            false => (table.has_triggers, if table.has_row_security { D::FOR_UPDATE } else { "" }),
+        };
+        if can_skip && self.select(table, row, &[], lock).await?.is_some() {
+            // A trigger has decided so, as it would for any statement.
+            return Ok(());
+        }
+        if table.has_row_security && self.select(table, row, &[], "").await?.is_some() {
+            return Err(StatementError::Rejected(format!(
+                "row-level security of table {} does not allow the change",
+                table.name
+            )));
+        }
+        self.counts.missing_rows += u64::from(!is_deletion);
+        self.counts.possibly_hidden_rows += u64::from(table.has_row_security);
+        let is_notable = table.has_row_security || (!is_deletion && self.origin == Origin::Queue);
+        if is_notable && self.catalog.warnings.is_due(&["missing", row.table()]) {
+            let hidden =
+                if table.has_row_security { ", or row-level security hides it" } else { "" };
+            warn!(
+                table = row.table(),
+                "an operation had no effect: its row does not exist{hidden}"
+            );
         }
         Ok(())
+    }
+
+    /// Returns the result of [`selected`] if the row exists. `lock`: the end of the statement.
+    pub(super) async fn select(
+        &mut self,
+        table: &Table,
+        row: &Row<'_>,
+        read: &[&Identifier<'_>],
+        lock: &str,
+    ) -> Result<Option<Vec<Value>>, StatementError> {
+        let sql = format!("SELECT {} FROM {} AS target", selected::<D>(table, read)?, table.name);
+        let mut select = with_key::<D>(Template::new(sql, []), table, row)?;
+        select.sql += lock;
+        let mut rows = self.fetch(&select).await?;
+        is_one(rows.len() as u64)?;
+        Ok(rows.pop())
+    }
+
+    /// Logs once that a new row has a value which its sequence may return later.
+    pub(super) fn check_sequences(&self, table: &Table, row: &TableRow) {
+        for (name, _) in row {
+            if table.column(name.as_str()).is_ok_and(|it| it.default == ColumnDefault::Sequence)
+                && self.catalog.warnings.is_first(&["sequence", &table.name, name.as_str()])
+            {
+                warn!(
+                    table = %table.name,
+                    column = name.as_str(),
+                    "a new row does not advance the sequence of this column; unless its value is from there, \
+                     a later INSERT can be a duplicate"
+                );
+            }
+        }
     }
 
     /// Creates the row if it does not exist. The update comes first: an `INSERT` would need a value for each `NOT NULL`
@@ -70,6 +143,12 @@ impl<D: Dialect> Session<'_, D> {
             return Ok(());
         }
         let table = self.table(update.row.table()).await?;
+        if table.can_skip_updates
+            && self.select(&table, update.row, &[], D::FOR_UPDATE).await?.is_some()
+        {
+            // A trigger has skipped the update, or another transaction has just created the row.
+            return self.update(update).await.map(drop);
+        }
         let (new_row, relative) = update.for_new_row()?;
         let key_count = update.row.key().len();
         self.insert(&table, &new_row, key_count).await?;
@@ -86,6 +165,7 @@ impl<D: Dialect> Session<'_, D> {
         columns: &TableRow,
         key_count: usize,
     ) -> Result<(), StatementError> {
+        self.check_sequences(table, columns);
         let (mut insert, mut placeholders) = (Template::default(), Vec::new());
         for (name, value) in columns {
             placeholders.push(bind::<D>(&mut insert, table, name, value.clone(), Usage::Stored)?);
@@ -102,16 +182,10 @@ impl<D: Dialect> Session<'_, D> {
         let read = read_columns::<D>(&columns);
         let mut current = Vec::new();
         if !read.is_empty() || columns.is_empty() {
-            let sql =
-                format!("SELECT {} FROM {} AS target", selected::<D>(&table, &read)?, table.name);
-            let mut select = with_key::<D>(Template::new(sql, []), &table, row)?;
-            select.sql += D::FOR_UPDATE;
-            let mut rows = self.fetch(&select).await?;
-            let exists = is_one(rows.len() as u64)?;
-            if !exists || columns.is_empty() {
-                return Ok(exists);
+            match self.select(&table, row, &read, D::FOR_UPDATE).await? {
+                Some(values) if !columns.is_empty() => current = values,
+                found => return Ok(found.is_some()),
             }
-            current = rows.swap_remove(0);
         }
         let (mut statement, mut assignments) = (Template::default(), Vec::new());
         for (name, change) in columns {
@@ -140,9 +214,9 @@ impl<D: Dialect> Session<'_, D> {
         let sql = format!("SELECT 1 AS \"row exists\", * FROM {} AS target", table.name);
         let mut select = with_key::<D>(Template::new(sql, [bucket.into()]), &table, row)?;
         select.sql = format!(
-            "SELECT COALESCE((SELECT number FROM scatterhoard_batches WHERE bucket = ?), 0), \
+            "SELECT COALESCE((SELECT number FROM {}scatterhoard_batches WHERE bucket = ?), 0), \
              found.* FROM (SELECT 1) AS one LEFT JOIN ({}) AS found ON TRUE LIMIT 2",
-            select.sql
+            self.catalog.own_prefix, select.sql
         );
         let mut records = self.fetch_records(rendered::<D>(&select)?).await?;
         match &mut records[..] {
@@ -151,7 +225,9 @@ impl<D: Dialect> Session<'_, D> {
                     let number = BatchNumber(number.cast_unsigned());
                     Ok(((*exists != Value::Null).then(|| record.split_off(2)), number))
                 }
-                _ => Err(StatementError::unavailable("the number of the last batch is no integer")),
+                _ => Err(StatementError::Unavailable(
+                    "the number of the last batch is no integer".to_owned(),
+                )),
             },
             _ => Err(ambiguous_key()),
         }
@@ -252,6 +328,14 @@ pub(super) fn linear(
 ) -> String {
     let current = format!("COALESCE(target.{}, 0)", quoted(name));
     match (factor, column.kind) {
+        // A large number swallows a small amount. An expression can fail only by an invalid cast.
+        (factor, kind @ (Kind::Real | Kind::Double)) => format!(
+            "(SELECT CASE WHEN abs((base + amount)::{} - base - amount) BETWEEN 0.5 AND 'Infinity' \
+             THEN ('column {name} would round the sum ' || (base + amount))::float8 ELSE base + amount END \
+             FROM (SELECT {current}::float8 * {} AS base, {amount} AS amount) AS parts)",
+            if kind == Kind::Real { "real" } else { "float8" },
+            factor.unwrap_or("1"),
+        ),
         (None, _) => format!("{current} + {amount}"),
         // Only the result must fit the column, not the product.
         (Some(factor), Kind::Integer) => format!("{current}::numeric * {factor} + {amount}"),
@@ -269,8 +353,12 @@ pub(super) fn insert_sql(table: &Table, row: &TableRow, key_count: usize, source
     let insert = format!("INSERT INTO {} ({}){overriding} {source}", table.name, names.join(", "));
     let (key, others) = names.split_at(key_count);
     let updates: Vec<_> = others.iter().map(|name| format!("{name} = excluded.{name}")).collect();
+    let has_special_index = row[..key_count]
+        .iter()
+        .all(|(name, _)| table.column(name.as_str()).is_ok_and(|it| it.has_special_index));
     match (key.join(", "), updates.join(", ")) {
-        (key, _) if key.is_empty() => insert,
+        // With such an index, a conflict is a rejection, and the next attempt finds the row.
+        (key, _) if key.is_empty() || has_special_index => insert,
         (key, updates) if updates.is_empty() => format!("{insert} ON CONFLICT ({key}) DO NOTHING"),
         (key, updates) => format!("{insert} ON CONFLICT ({key}) DO UPDATE SET {updates}"),
     }

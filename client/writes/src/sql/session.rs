@@ -1,14 +1,16 @@
 //! One transaction: executes and counts its statements.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use scatterhoard_pending::{Changes, Identifier, Row, Value};
-use sqlx::{Connection as _, SqlSafeStr as _, Transaction};
+use sqlx::{AssertSqlSafe, Connection as _, SqlSafeStr as _, Transaction};
 
 use super::catalog::{Catalog, Table};
 use super::dialect::{Dialect, Record};
 use super::render::{Rendered, Template, render};
 use super::statement_error::StatementError;
+use super::values::with_sqlite_time;
 use crate::BatchCounts;
 
 /// Columns of a new row.
@@ -22,25 +24,41 @@ pub(super) enum Write<'a> {
     Insert(&'a str, &'a TableRow),
 }
 
+/// The source of the rows of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    Queue,
+    /// A direct write or a file.
+    Caller,
+}
+
 /// A transaction. It is rolled back when it is dropped.
 pub(super) struct Session<'a, D: Dialect> {
     transaction: Transaction<'a, D>,
-    catalog: &'a Catalog,
+    pub(super) catalog: &'a Catalog,
+    pub(super) origin: Origin,
     /// See [`Dialect::execute_repeated`].
     is_repeating: bool,
     pub(super) counts: BatchCounts,
 }
 
 impl<'a, D: Dialect> Session<'a, D> {
-    /// `begin`: [`Dialect::BEGIN`] or [`Dialect::BEGIN_READ`].
+    /// `begin`: starts with [`Dialect::BEGIN`] or [`Dialect::BEGIN_READ`].
     pub(super) async fn begin(
         connection: &'a mut D::Connection,
         catalog: &'a Catalog,
-        begin: &'static str,
+        begin: &str,
     ) -> Result<Self, StatementError> {
+        let begin = AssertSqlSafe([begin, &catalog.settings].concat());
         let transaction = connection.begin_with(begin.into_sql_str()).await;
         let transaction = transaction.map_err(StatementError::unavailable)?;
-        Ok(Self { transaction, catalog, is_repeating: false, counts: BatchCounts::default() })
+        Ok(Self {
+            transaction,
+            catalog,
+            origin: Origin::Caller,
+            is_repeating: false,
+            counts: BatchCounts::default(),
+        })
     }
 
     /// After [`StatementError::Unavailable`], the outcome is unknown.
@@ -57,7 +75,8 @@ impl<'a, D: Dialect> Session<'a, D> {
         if let Some(table) = self.catalog.tables.get(name) {
             return Ok(table);
         }
-        let table = D::table(self.connection(), name).await?;
+        let table = D::table(&mut self.transaction, self.catalog, name).await;
+        let table = table.map_err(|error| error.at(format_args!("table {name}")))?;
         Ok(self.catalog.tables.insert(name, table))
     }
 
@@ -112,8 +131,17 @@ impl<'a, D: Dialect> Session<'a, D> {
         sql: &str,
         values: &[Value],
     ) -> Result<u64, StatementError> {
-        let statement = self.render_statement(sql, values).await?;
+        let values = self.parameters(values);
+        let statement = self.render_statement(sql, &values).await?;
         self.execute_rendered(statement).await
+    }
+
+    /// Converts the values for a statement of the application.
+    pub(super) fn parameters<'v>(&self, values: &'v [Value]) -> Cow<'v, [Value]> {
+        match self.catalog.options.has_sqlite_times {
+            true => values.iter().cloned().map(with_sqlite_time).collect(),
+            false => values.into(),
+        }
     }
 
     /// Renders a statement of the application.

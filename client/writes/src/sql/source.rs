@@ -5,28 +5,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_client::cache::{DataSource, Key};
-use scatterhoard_pending::{BatchNumber, Changes, InvalidRow, Operation, Row, RowContent};
+use scatterhoard_client::cache::{DataSource, Key, SourceEntry};
+use scatterhoard_pending::{Changes, InvalidRow, Operation, Row, RowContent};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::time::{Instant, timeout};
 
-use super::catalog::Table;
-use super::database::{Database, Failure, Form};
-use super::dialect::{Dialect, Usage};
+use super::catalog::{Catalog, Table};
+use super::database::Failure;
 use super::fields::Fields;
-use super::record::from_record;
-use super::rows::parameter;
-use super::session::{Session, TableRow};
+use super::loads::Form;
+use super::restored::restore;
 use super::{AnyDatabase, with_database};
-use crate::{Reason, SinkError, SqlSink, TransactionalSink as _, WriteError, Writes};
+use crate::writes::Loaded;
+use crate::{Reason, SqlSink, TransactionalSink as _, WriteError, Writes};
 
-/// Times for which a write through a queue waits for the types of the columns: if they are unknown, or only old.
-const UNKNOWN_TYPES_TIMEOUT: Duration = Duration::from_secs(5);
-const OLD_TYPES_TIMEOUT: Duration = Duration::from_millis(200);
+mod store;
 
-/// After a failure to read the types, writes through a queue do not wait for the database for this time.
-const TYPES_RETRY_PAUSE: Duration = Duration::from_secs(5);
+use store::LastReads;
+
+/// Time for which a row is cached while the database can still reject it.
+const PROVISIONAL_TTL: Duration = Duration::from_secs(1);
 
 /// A table as the source of a [`Cache`](scatterhoard_client::cache::Cache). Each value is a row: its fields are columns.
 ///
@@ -43,7 +41,7 @@ const TYPES_RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// }
 ///
 /// let sink = SqlSink::connect("sqlite://app.db").await?;
-/// let table = SqlSource::new(sink, |&id: &i64| Row::new("users", [("id", id)]));
+/// let table = SqlSource::new(sink, |&id: &i64| Row::new("users", [("id", id)])).whole_rows();
 /// let cache = Cache::<i64, User>::builder("user").near_bytes(1 << 20).build()?;
 /// let users = cache.with_source(table);
 ///
@@ -65,10 +63,15 @@ const TYPES_RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// A value is loaded as it was stored, or an error names its column. Only a text for a column of another type returns in the
 /// database's spelling, and a time with the precision of its column.
 ///
-/// Columns without a field are ignored when rows are read, and get their defaults in new rows.
+/// Columns without a field are ignored when rows are read, and get their defaults in new rows. Generated columns are
+/// never written.
+///
+/// Storing a loaded value changes only the columns whose fields have changed. If a field may hold only a part of its column,
+/// such as a struct of a document, the store reads the row first.
 ///
 /// With [`with_pending`](Self::with_pending) or [`write_behind`](Self::write_behind), a loaded row includes its pending
-/// operations. A row that is created by a pending operation has no defaults yet: use `#[serde(default)]` for such fields.
+/// operations. A row that they put or delete is cached for one second, because the database may reject them. A new one has
+/// the constant defaults of its table, but none like `now()`: set such columns, or declare them [`read_only`](Self::read_only).
 ///
 /// Clones are cheap.
 pub struct SqlSource<K> {
@@ -76,14 +79,16 @@ pub struct SqlSource<K> {
     row: Arc<RowOf<K>>,
     read_only: Arc<[String]>,
     queue: Queue,
-    last_types: Arc<Mutex<LastTypes>>,
+    omissions: Omissions,
+    last_reads: Arc<Mutex<LastReads>>,
 }
 
-/// Lets writes through a queue continue while the database is down.
-#[derive(Default)]
-struct LastTypes {
-    table: Option<(String, Arc<Table>)>,
-    retry_at: Option<Instant>,
+/// The reaction to a stored value that lacks a field. Its column would keep its value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Omissions {
+    Warn,
+    Refuse,
+    Allow,
 }
 
 type RowOf<K> = dyn Fn(&K) -> Result<Row<'static>, InvalidRow> + Send + Sync;
@@ -113,8 +118,27 @@ impl<K> SqlSource<K> {
         sink: SqlSink,
         row: impl Fn(&K) -> Result<Row<'static>, InvalidRow> + Send + Sync + 'static,
     ) -> Self {
-        let (read_only, last_types) = Default::default();
-        Self { sink, row: Arc::new(row), read_only, queue: Queue::Unused, last_types }
+        Self {
+            sink,
+            row: Arc::new(row),
+            read_only: Arc::default(),
+            queue: Queue::Unused,
+            omissions: Omissions::Warn,
+            last_reads: Arc::default(),
+        }
+    }
+
+    /// Makes a store fail with [`WriteError::Rejected`] if the value omits a field, as `skip_serializing_if` and a flattened
+    /// `None` do. By default, the column keeps its old value, with one warning.
+    #[must_use]
+    pub fn whole_rows(self) -> Self {
+        Self { omissions: Omissions::Refuse, ..self }
+    }
+
+    /// Declares that stored values omit fields in order to keep their columns.
+    #[must_use]
+    pub fn partial(self) -> Self {
+        Self { omissions: Omissions::Allow, ..self }
     }
 
     /// Excludes columns from writes of whole rows, such as counters that only [`Writes::add`] changes.
@@ -141,67 +165,32 @@ impl<K> SqlSource<K> {
         Self { queue: Queue::ReadAndWrite(writes.clone()), ..self }
     }
 
-    async fn load_row(&self, row: &Row<'static>) -> Result<Option<RowContent>, Reason> {
-        match &self.queue {
-            Queue::Unused => Ok(self.load_stored(row, String::new()).await?.0),
+    fn catalog(&self) -> &Catalog {
+        with_database!(self.sink, database => &database.catalog)
+    }
+
+    async fn load_row(&self, row: &Row<'static>, form: Form) -> Result<Loaded, Reason> {
+        with_database!(self.sink, database => match &self.queue {
+            Queue::Unused => {
+                Ok(Loaded { content: database.load(row, "", form).await?.0, is_provisional: false })
+            }
             Queue::Read(writes) | Queue::ReadAndWrite(writes) => {
-                writes.load(row, |bucket| self.load_stored(row, bucket)).await
+                database.load_with_pending(writes, row, form).await
             }
-        }
+        })
     }
 
-    async fn load_stored(
+    fn value<V: Serialize + DeserializeOwned>(
         &self,
-        row: &Row<'static>,
-        bucket: String,
-    ) -> Result<(Option<RowContent>, BatchNumber), Reason> {
-        with_database!(self.sink, database => database.load(row, &bucket, Form::Fields).await)
-    }
-
-    /// Returns the definition of a table; `None` only for a write through a queue.
-    async fn table(&self, name: &str) -> Result<Option<Arc<Table>>, WriteError> {
-        let read = async { with_database!(self.sink, database => database.table(name).await) };
-        if !matches!(self.queue, Queue::ReadAndWrite(_)) {
-            return Ok(Some(read.await?));
+        row: &Row<'_>,
+        mut content: RowContent,
+        table: &Table,
+    ) -> Result<V, Reason> {
+        // SQLite's `rowid` is not among the columns.
+        for (name, value) in row.key() {
+            content.entry(name.as_str().to_owned()).or_insert(value);
         }
-        let (old, retry_at) = {
-            let last = self.last_types.lock();
-            let old = last.table.as_ref().filter(|(last, _)| last == name);
-            (old.map(|(_, table)| Arc::clone(table)), last.retry_at)
-        };
-        if retry_at.is_some_and(|at| Instant::now() < at) {
-            return Ok(old);
-        }
-        let wait = if old.is_some() { OLD_TYPES_TIMEOUT } else { UNKNOWN_TYPES_TIMEOUT };
-        let Ok(Ok(table)) = timeout(wait, read).await else {
-            self.last_types.lock().retry_at = Some(Instant::now() + TYPES_RETRY_PAUSE);
-            return Ok(old);
-        };
-        self.last_types.lock().table = Some((name.to_owned(), Arc::clone(&table)));
-        Ok(Some(table))
-    }
-
-    /// Returns the columns that are written for a value.
-    async fn columns<V: Serialize + DeserializeOwned>(
-        &self,
-        table: &str,
-        fields: &Fields,
-    ) -> Result<TableRow, WriteError> {
-        let table = self.table(table).await?;
-        let invalid = |error: Reason| WriteError::InvalidJson(error.to_string());
-        let mut columns = fields.columns(table.as_deref()).map_err(invalid)?;
-        if let Some(table) = &table {
-            fields.check_types::<V>(&columns, table).map_err(invalid)?;
-        }
-        columns.retain(|(name, _)| !self.read_only.iter().any(|column| column == name.as_str()));
-        match table {
-            Some(table) => with_database!(self.sink, database => database.check(&table, &columns))?,
-            None if fields.is_ambiguous() => {
-                return Err(WriteError::NotDone("the types of the columns are unknown".to_owned()));
-            }
-            None => {}
-        }
-        Ok(columns)
+        Ok(restore(content.into_iter().collect(), table, &self.catalog().options)?)
     }
 
     async fn write(
@@ -225,26 +214,31 @@ impl<K: Key, V: Serialize + DeserializeOwned + Send + Sync> DataSource<K, V> for
     type Error = SqlSourceError;
 
     async fn load(&self, key: &K) -> Result<Option<V>, SqlSourceError> {
-        let row = (self.row)(key).map_err(|error| SqlSourceError::Load(error.into()))?;
-        let content = self.load_row(&row).await.map_err(SqlSourceError::Load)?;
-        let Some(mut content) = content else { return Ok(None) };
-        // A row that is not in the database yet may lack its key.
-        for (name, value) in row.key() {
-            content.entry(name.as_str().to_owned()).or_insert(value);
-        }
-        let value = from_record(&content.into_iter().collect());
-        value.map(Some).map_err(|error| SqlSourceError::Load(error.into()))
+        self.load_entry(key).await.map(SourceEntry::into_value)
+    }
+
+    async fn load_entry(&self, key: &K) -> Result<SourceEntry<V>, SqlSourceError> {
+        let load = async {
+            let row = (self.row)(key)?;
+            let Loaded { content, is_provisional } = self.load_row(&row, Form::Fields).await?;
+            let table = with_database!(self.sink, database => database.table(row.table()).await);
+            let table = table.map_err(Failure::into_reason)?;
+            let entry =
+                SourceEntry::new(content.map(|it| self.value(&row, it, &table)).transpose()?);
+            Ok(if is_provisional { entry.provisional(PROVISIONAL_TTL) } else { entry })
+        };
+        load.await.map_err(SqlSourceError::Load)
     }
 
     async fn store(&self, key: &K, value: &V) -> Result<(), SqlSourceError> {
         let row = (self.row)(key).map_err(WriteError::from)?;
         let fields =
             Fields::new(value).map_err(|error| WriteError::InvalidJson(error.to_string()))?;
-        let mut columns = self.columns::<V>(row.table(), &fields).await;
+        let mut columns = self.columns::<V>(&row, &fields).await;
         if let Err(WriteError::Rejected(_)) = columns {
             // The table may have changed.
-            with_database!(self.sink, database => database.catalog.expire());
-            columns = self.columns::<V>(row.table(), &fields).await;
+            self.catalog().expire();
+            columns = self.columns::<V>(&row, &fields).await;
         }
         self.write(row, Operation::Put(columns?)).await
     }
@@ -258,31 +252,6 @@ impl<K: Key, V: Serialize + DeserializeOwned + Send + Sync> DataSource<K, V> for
     }
 }
 
-impl<D: Dialect> Database<D> {
-    /// Returns the definition of a table.
-    async fn table(&self, name: &str) -> Result<Arc<Table>, SinkError> {
-        if let Some(table) = self.catalog.tables.get(name) {
-            return Ok(table);
-        }
-        let mut guard = self.acquire().await?;
-        let result = async {
-            let mut session =
-                Session::<D>::begin(&mut guard.connection, &self.catalog, D::BEGIN_READ).await?;
-            Ok(session.table(name).await?)
-        };
-        let result = result.await;
-        guard.finish(result).map_err(Failure::of_direct_write)
-    }
-
-    /// Checks values for a table, as far as that is possible without the database.
-    fn check(&self, table: &Table, columns: &TableRow) -> Result<(), SinkError> {
-        let checked = columns.iter().try_for_each(|(name, value)| {
-            parameter::<D>(table, name, value.clone(), Usage::Stored).map(drop)
-        });
-        checked.map_err(|error| Failure::from(error).of_direct_write())
-    }
-}
-
 impl<K> Clone for SqlSource<K> {
     fn clone(&self) -> Self {
         Self {
@@ -290,7 +259,8 @@ impl<K> Clone for SqlSource<K> {
             row: Arc::clone(&self.row),
             read_only: Arc::clone(&self.read_only),
             queue: self.queue.clone(),
-            last_types: Arc::clone(&self.last_types),
+            omissions: self.omissions,
+            last_reads: Arc::clone(&self.last_reads),
         }
     }
 }

@@ -9,13 +9,13 @@ use sqlx::{
     SqlitePool, Transaction, TypeInfo as _, ValueRef as _,
 };
 
-use super::catalog::{ColumnType, Kind, Table, quoted_table};
+use super::catalog::{Catalog, ColumnDefault, ColumnType, Kind, Table, quoted_table};
 use super::dialect::{Dialect, Parameter, Record, Usage};
 use super::numbers::{Decimal, exceeds_mantissa, is_rounded_by};
 use super::render::{Rendered, Template};
 use super::statement_error::StatementError;
-use super::values::{bytes, timestamp_text};
-use crate::Reason;
+use super::values::{bytes, parse_time, timestamp_text, with_sqlite_time};
+use crate::{Reason, SqlOptions};
 
 /// Statements with more values are not cached: they are large, and their number of rows differs each time.
 const CACHED_VALUES_MAX: usize = 100;
@@ -54,6 +54,14 @@ impl Dialect for Sqlite {
     fn parameter(value: Value, column: &ColumnType, usage: Usage) -> Result<Parameter, Reason> {
         let changed = || Err(format!("{} cannot hold the value unchanged", column.declared).into());
         let value = match (value, column.kind) {
+            (time @ Value::Timestamp(_), _) if column.has_time_option => with_sqlite_time(time),
+            (Value::Text(text), _)
+                if column.has_time_option
+                    && column.is_timestamp()
+                    && let Some(time) = parse_time(&text) =>
+            {
+                with_sqlite_time(Value::Timestamp(time.timestamp_micros()))
+            }
             (value, _) if usage == Usage::Compared => value,
             (Value::Float(number), _) if number.is_nan() => return changed(),
             (Value::Float(number), Kind::Text(_)) => Value::Text(format!("{number:?}")),
@@ -123,8 +131,30 @@ impl Dialect for Sqlite {
         rows.iter().map(record).collect()
     }
 
-    async fn table(connection: &mut SqliteConnection, name: &str) -> Result<Table, StatementError> {
-        table(connection, name).await.map_err(StatementError::new::<Self>)
+    async fn catalog(_pool: &SqlitePool, options: SqlOptions) -> Result<Catalog, Reason> {
+        if options.schema.is_some() || options.time_zone.is_some() || options.is_row_security_off {
+            return Err(
+                "SQLite has no options for a schema, a time zone or row-level security".into()
+            );
+        }
+        Ok(Catalog { options, ..Catalog::default() })
+    }
+
+    async fn has_table(
+        connection: &mut SqliteConnection,
+        name: &'static str,
+    ) -> Result<bool, sqlx::Error> {
+        let exists =
+            sqlx::query_scalar("SELECT EXISTS (SELECT 1 FROM sqlite_master WHERE name = ?)");
+        exists.bind(name).fetch_one(connection).await
+    }
+
+    async fn table(
+        connection: &mut SqliteConnection,
+        catalog: &Catalog,
+        name: &str,
+    ) -> Result<Table, StatementError> {
+        table(connection, &catalog.options, name).await.map_err(StatementError::new::<Self>)
     }
 
     async fn with_parameter_types(
@@ -169,22 +199,27 @@ fn primary_code(error: &dyn DatabaseError) -> i32 {
     error.code().and_then(|code| code.parse::<i32>().ok()).unwrap_or_default() & 0xff
 }
 
-async fn table(connection: &mut SqliteConnection, name: &str) -> Result<Table, sqlx::Error> {
+async fn table(
+    connection: &mut SqliteConnection,
+    options: &SqlOptions,
+    name: &str,
+) -> Result<Table, sqlx::Error> {
     let quoted = quoted_table(name);
     let (schema, name) = name.split_once('.').map_or((None, name), |(a, b)| (Some(a), b));
     // Fails without the table.
     Sqlite::execute_text(connection, &format!("SELECT 1 FROM {quoted} LIMIT 0")).await?;
     let objects = format!("\"{}\".sqlite_master AS object", schema.unwrap_or("main"));
     // A reference without a column means the primary key.
-    let columns = sqlx::query_as(AssertSqlSafe(format!(
-        "SELECT lower(info.name), upper(info.type), \
+    let columns = sqlx::query(AssertSqlSafe(format!(
+        "SELECT info.name, upper(info.type) AS declared, dflt_value, hidden > 1 AS is_generated, \
+         EXISTS (SELECT 1 FROM pragma_index_list(?1, ?2) AS list, pragma_index_info(list.name, ?2) AS part \
+         WHERE list.\"unique\" AND list.partial AND part.cid = info.cid) AS has_special_index, \
          EXISTS (SELECT 1 FROM {objects}, pragma_foreign_key_list(object.name) AS reference \
          WHERE object.type = 'table' AND reference.\"table\" = ?1 COLLATE NOCASE \
          AND coalesce(reference.\"to\" = info.name COLLATE NOCASE, info.pk > 0) \
-         AND on_update NOT IN ('NO ACTION', 'RESTRICT')) FROM pragma_table_xinfo(?1, ?2) AS info"
+         AND on_update NOT IN ('NO ACTION', 'RESTRICT')) AS has_cascades FROM pragma_table_xinfo(?1, ?2) AS info"
     )));
-    let columns: Vec<(String, String, bool)> =
-        columns.bind(name).bind(schema).fetch_all(&mut *connection).await?;
+    let rows = columns.bind(name).bind(schema).fetch_all(&mut *connection).await?;
     let flags = sqlx::query_as(AssertSqlSafe(format!(
         "SELECT EXISTS (SELECT 1 FROM {objects} WHERE type IN ('trigger', 'view') \
          AND tbl_name = ?1 COLLATE NOCASE), \
@@ -193,15 +228,45 @@ async fn table(connection: &mut SqliteConnection, name: &str) -> Result<Table, s
          AND on_delete NOT IN ('NO ACTION', 'RESTRICT'))"
     )));
     let (has_triggers, has_cascades) = flags.bind(name).fetch_one(connection).await?;
-    let column = |(name, declared, has_cascades): (String, String, bool)| {
-        (
-            name,
-            ColumnType { kind: kind(&declared), declared, has_cascades, ..ColumnType::default() },
-        )
+    let other =
+        || ColumnType { has_time_option: options.has_sqlite_times, ..ColumnType::default() };
+    let mut table = Table {
+        name: quoted,
+        other_columns: Some(other()),
+        has_triggers,
+        has_cascades,
+        ..Table::default()
     };
-    let columns = columns.into_iter().map(column).collect();
-    let other_columns = Some(ColumnType::default());
-    Ok(Table { name: quoted, columns, other_columns, has_triggers, has_cascades })
+    for row in rows {
+        let column = ColumnType {
+            name: row.try_get("name")?,
+            kind: kind(row.try_get("declared")?),
+            declared: row.try_get("declared")?,
+            has_cascades: row.try_get("has_cascades")?,
+            has_special_index: row.try_get("has_special_index")?,
+            default: match row.try_get("is_generated")? {
+                true => ColumnDefault::Generated,
+                false => row
+                    .try_get::<Option<_>, _>("dflt_value")?
+                    .map(column_default)
+                    .unwrap_or_default(),
+            },
+            ..other()
+        };
+        table.columns.insert(column.name.to_ascii_lowercase(), column);
+    }
+    Ok(table)
+}
+
+/// Only literals count as constant.
+fn column_default(sql: &str) -> ColumnDefault {
+    let unquoted = sql.split('\'').step_by(2).collect::<String>().to_ascii_uppercase();
+    match &*unquoted {
+        "NULL" => ColumnDefault::Null,
+        "" | "X" | "TRUE" | "FALSE" => ColumnDefault::Constant(sql.to_owned()),
+        _ if Decimal::parse(sql).is_some() => ColumnDefault::Constant(sql.to_owned()),
+        _ => ColumnDefault::Computed,
+    }
 }
 
 /// By the rules for the affinity, in their order. SQLite has no types for JSON and `BYTEA`: their affinity is numeric.

@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
-use chrono::{DateTime, Utc};
+use chrono::{DateTime, NaiveDateTime, Utc};
 use scatterhoard_pending::{Json, Value};
 
 use super::numbers::number;
-use crate::Reason;
+use crate::{Reason, SqlOptions};
 
 /// Converts a value in JSON. Arrays and objects remain documents.
 pub(super) fn value(json: &str) -> Result<Value, Reason> {
@@ -46,4 +46,51 @@ pub(super) fn timestamp(micros: i64) -> Result<DateTime<Utc>, Reason> {
 /// A [`Value::Timestamp`] as text: RFC 3339, in UTC.
 pub(super) fn timestamp_text(micros: i64) -> Result<String, Reason> {
     Ok(timestamp(micros)?.format("%Y-%m-%dT%H:%M:%S%.6f+00:00").to_string())
+}
+
+/// Parses a date with a time, with `T` or a space between them. Without an offset, it is in UTC.
+pub(super) fn parse_time(text: &str) -> Option<DateTime<Utc>> {
+    let local = || text.replacen(' ', "T", 1).parse::<NaiveDateTime>().map(|time| time.and_utc());
+    text.parse().or_else(|_| local()).ok()
+}
+
+/// See [`SqlOptions::sqlite_times`](crate::SqlOptions::sqlite_times).
+pub(super) fn with_sqlite_time(value: Value) -> Value {
+    let Value::Timestamp(micros) = value else { return value };
+    let format = if micros % 1_000_000 == 0 { "%F %T" } else { "%F %T%.6f" };
+    timestamp(micros).map_or(value, |time| Value::Text(time.format(format).to_string()))
+}
+
+/// A spelling of a point in time that the type of a field may need.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum TimeForm {
+    WithOffset,
+    WithoutOffset,
+}
+
+impl TimeForm {
+    /// None with a time zone, whose offsets only the database knows.
+    pub(super) fn all(options: &SqlOptions) -> &'static [Self] {
+        if options.has_local_zone() { &[] } else { &[Self::WithOffset, Self::WithoutOffset] }
+    }
+
+    /// Converts a time, or a list of them.
+    pub(super) fn of(self, value: &Value) -> Option<Value> {
+        let text = |time: DateTime<Utc>| match self {
+            Self::WithOffset => time.to_rfc3339(),
+            Self::WithoutOffset => time.format("%FT%T%.f").to_string(),
+        };
+        match value {
+            Value::Text(time) => Some(text(parse_time(time)?).into()),
+            Value::Timestamp(micros) => Some(text(timestamp(*micros).ok()?).into()),
+            Value::Json(json) => {
+                let mut times: Vec<Option<String>> = serde_json::from_str(json.as_str()).ok()?;
+                for time in times.iter_mut().flatten() {
+                    *time = text(parse_time(time)?);
+                }
+                document(&serde_json::to_string(&times).ok()?).map(Value::Json)
+            }
+            _ => None,
+        }
+    }
 }

@@ -3,9 +3,11 @@
 //! There is no special case for crashes: after any error, the worker takes the batch again, and the receipt in the database
 //! shows if it was written.
 
+use std::cmp::Ordering;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -17,8 +19,10 @@ use scatterhoard_pending::{
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use super::{FLUSHING_ID_MIN, Shared, flushing_worker_id, worker_id};
+use super::{FLUSHING_ID_MIN, RETRY_PAUSE_MAX, Shared, flushing_worker_id, worker_id};
 use crate::{SinkError, TransactionalSink};
+
+mod receipts;
 
 /// After an error, a worker leaves the bucket to others for this time: they may reach the database.
 const STANDBY_DURATION: Duration = Duration::from_secs(60);
@@ -28,6 +32,9 @@ const RENEWALS_PER_LEASE: u32 = 3;
 
 /// Limits the time for which a call that hangs occupies a permit.
 const TIMEOUT_FACTOR_MAX: u32 = 16;
+
+const POSSIBLY_HIDDEN: &str = "operations had no effect: their rows do not exist, or row-level security hides them \
+    from the worker; with --row-security-off, they wait instead";
 
 /// The worker of one bucket.
 pub(super) struct BucketWorker<S> {
@@ -50,6 +57,14 @@ pub(super) struct BucketWorker<S> {
     last_batch: Option<BatchNumber>,
     /// The bucket had a batch that it gives only to [`RequestV2::Take`].
     needs_version_2: bool,
+    /// The last batch that this worker has confirmed.
+    confirmed: BatchNumber,
+    /// The number of the last written batch that the cluster did not know.
+    last_unknown: AtomicU64,
+    /// Time at which the receipt was last known to be current.
+    checked_at: Option<Instant>,
+    /// True during a flush or shutdown, which need no database if nothing is pending.
+    pub(super) is_ending: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -77,7 +92,9 @@ pub(super) enum Next {
 #[derive(Debug, thiserror::Error)]
 enum BucketError {
     #[error(transparent)]
-    Sink(#[from] SinkError),
+    Sink(SinkError),
+    #[error("{}; if this repeats, {}", SinkError::Fenced, receipts::FOREIGN_RECEIPT)]
+    Fenced,
     #[error("cluster: {0}")]
     Cluster(#[from] scatterhoard_client::Error),
     #[error("bucket: {0}")]
@@ -89,6 +106,12 @@ enum BucketError {
     /// The transaction may have been committed.
     #[error("the database did not answer within {0:?}")]
     Timeout(Duration),
+}
+
+impl From<SinkError> for BucketError {
+    fn from(error: SinkError) -> Self {
+        if error == SinkError::Fenced { Self::Fenced } else { Self::Sink(error) }
+    }
 }
 
 impl<S: TransactionalSink> BucketWorker<S> {
@@ -105,7 +128,15 @@ impl<S: TransactionalSink> BucketWorker<S> {
             timeout_factor: 1,
             last_batch: None,
             needs_version_2: false,
+            confirmed: BatchNumber(0),
+            last_unknown: AtomicU64::new(0),
+            checked_at: None,
+            is_ending: false,
         }
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.failed_count > 0
     }
 
     /// Writes the next batch, if there is one.
@@ -132,7 +163,10 @@ impl<S: TransactionalSink> BucketWorker<S> {
         {
             let _not_the_first = self.shared.denial.set(error.clone());
         }
+        let mut pause = self.shared.retry_pause(self.failed_count);
         if let BucketError::Timeout(_) = error {
+            // Lets another worker take the bucket: the next attempt may hang twice as long.
+            pause = RETRY_PAUSE_MAX;
             self.timeout_factor = (self.timeout_factor * 2).min(TIMEOUT_FACTOR_MAX);
             // Reports it now: the next step waits for a permit, behind other calls that hang.
             if let Ok(Reply::Batch(Batch { token, .. }) | Reply::Empty { token, .. }) =
@@ -145,7 +179,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
         self.needs_version_2 = false;
         self.error = Some(error);
         self.release().await;
-        Next::Retry(self.shared.retry_pause(self.failed_count))
+        Next::Retry(pause)
     }
 
     /// Uses an id that replaces other workers between two batches.
@@ -180,6 +214,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             Reply::Batch(batch) => batch,
             Reply::Empty { token, .. } => {
                 self.set_token(token);
+                self.check_idle(token).await?;
                 return Ok(Next::Empty);
             }
             // The bucket does not exist, and there is no memory for it.
@@ -215,6 +250,15 @@ impl<S: TransactionalSink> BucketWorker<S> {
         self.request(take).await
     }
 
+    /// Logs a problem that no repetition solves, and records it for `hoard queues`.
+    async fn report(&self, problem: &str) {
+        if self.shared.warnings.is_due(&[problem]) {
+            warn!(bucket = self.bucket, "{problem}");
+        }
+        // If this freezes a batch, the next step gets it again.
+        let _logged_above = self.take(problem).await;
+    }
+
     /// Renews the lease until it is lost. Never returns: the receipt decides if the running transaction can commit.
     async fn keep_lease(&self, token: WorkerToken) -> Infallible {
         loop {
@@ -243,6 +287,10 @@ impl<S: TransactionalSink> BucketWorker<S> {
         if self.last_batch.replace(number) != Some(number) {
             self.timeout_factor = 1;
         }
+        if self.confirmed >= number {
+            // The cluster has lost the confirmation. The receipt must not be raised to an unwritten batch.
+            self.confirmed = BatchNumber(0);
+        }
         let written = tokio::select! {
             biased;
             written = self.write_once(&mut batch) => written?,
@@ -250,14 +298,14 @@ impl<S: TransactionalSink> BucketWorker<S> {
         };
         self.lease = Some(Lease { token, written: Some(written) });
         match self.request(Request::Confirm { token, number }).await? {
-            Reply::Confirmed => Ok(()),
+            Reply::Confirmed => {
+                self.confirmed = number;
+                self.checked_at = Some(Instant::now());
+                Ok(())
+            }
             Reply::Refused(Refusal::UnknownBatch) => {
                 let operations: u64 = batch.rows.iter().map(|row| row.operations_count).sum();
-                warn!(
-                    bucket = self.bucket,
-                    operations, "quorum lost: a batch may be written again"
-                );
-                self.shared.count_possibly_repeated(operations);
+                self.report_repetitions(number, operations).await;
                 Err(BucketError::Refused(Refusal::UnknownBatch))
             }
             Reply::Refused(refusal) => Err(BucketError::Refused(refusal)),
@@ -270,10 +318,15 @@ impl<S: TransactionalSink> BucketWorker<S> {
         let (token, number) = (batch.token, batch.number);
         let written = match self.lease.and_then(|lease| lease.written) {
             Some(written) => written,
-            None => self.with_timeout(self.shared.sink.fence(&self.bucket, token)).await??,
+            None => self.fence(token).await?,
         };
-        if number > written {
-            self.write_rows(batch).await?;
+        match number.cmp(&written) {
+            Ordering::Greater => {
+                self.check_repetitions(batch, written).await;
+                self.write_rows(batch).await?;
+            }
+            Ordering::Equal => {}
+            Ordering::Less => self.reject_overtaken(batch).await?,
         }
         Ok(number.max(written))
     }
@@ -299,6 +352,9 @@ impl<S: TransactionalSink> BucketWorker<S> {
             match self.with_timeout(self.shared.sink.write(&self.bucket, batch)).await? {
                 Ok(counts) => {
                     self.shared.count_written(batch, counts, started_at.elapsed());
+                    if counts.possibly_hidden_rows > 0 {
+                        self.report(POSSIBLY_HIDDEN).await;
+                    }
                     return Ok(());
                 }
                 Err(SinkError::Rejected(rows)) if !rows.is_empty() => {

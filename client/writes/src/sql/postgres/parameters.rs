@@ -1,9 +1,10 @@
 //! Values for the columns of PostgreSQL, which rounds and truncates without an error. Pure.
 
-use chrono::{DateTime, NaiveDateTime, NaiveTime};
+use chrono::NaiveTime;
 use scatterhoard_pending::{Json, Value};
 use serde_json::value::RawValue;
 
+use super::time_texts::{Zone, has_time, zone};
 use crate::Reason;
 use crate::sql::catalog::{ColumnType, Kind};
 use crate::sql::dialect::{Parameter, Usage};
@@ -26,12 +27,14 @@ pub(super) fn parameter(
     let fits = match (&value, column.kind) {
         (Value::Null | Value::Text(_), _) => true,
         _ if column.is_array => false,
+        // The text in a statement for many rows would not be converted to the zone.
+        (Value::Timestamp(_), Kind::LocalTimestamp) if column.has_time_option => false,
         (Value::Bool(_), Kind::Bool)
         | (Value::Int(_), Kind::Integer | Kind::Real | Kind::Double | Kind::Numeric(_))
         | (Value::Float(_), Kind::Real | Kind::Double)
         | (Value::Bytes(_), Kind::Bytes)
         | (Value::Json(_), Kind::Json | Kind::Text(_))
-        | (Value::Timestamp(_), Kind::Timestamp | Kind::LocalTimestamp | Kind::Date) => true,
+        | (Value::Timestamp(_), Kind::Timestamp | Kind::LocalTimestamp) => true,
         _ => false,
     };
     Ok(Parameter { value, fits })
@@ -52,25 +55,30 @@ fn scalar(value: Value, column: &ColumnType, usage: Usage) -> Result<Value, Reas
         (Value::Int(number), Kind::Json) => Value::Json(Json::new(number.to_string())?),
         (Value::Float(number), Kind::Json) => Value::Json(Json::new(format!("{number:?}"))?),
         (Value::Json(json), Kind::Bytes) => bytes(&json).ok_or("the value is no list of bytes")?,
+        (Value::Timestamp(micros), Kind::Date) if timestamp(micros)?.time() == NaiveTime::MIN => {
+            Value::Text(timestamp(micros)?.date_naive().to_string())
+        }
         (Value::Text(text), _) if text.contains('\0') => {
             return Err("PostgreSQL cannot store the character NUL".into());
         }
         (value, _) => value,
     };
     let is_text = matches!(column.kind, Kind::Text(_) | Kind::PaddedText(_));
-    if (usage == Usage::Stored || !is_text) && is_changed_by(&value, column.kind)? {
+    if (usage == Usage::Stored || !is_text) && is_changed_by(&value, column) {
         return Err(format!("{declared} cannot hold the value unchanged").into());
     }
     Ok(value)
 }
 
-fn is_changed_by(value: &Value, kind: Kind) -> Result<bool, Reason> {
+fn is_changed_by(value: &Value, column: &ColumnType) -> bool {
+    let harmless_zone = if column.has_time_option { Zone::Absent } else { Zone::Utc };
     let exceeds = |text: &str, scale| Decimal::parse(text).is_some_and(|text| text.scale > scale);
     let is_longer = |text: &str, length: Option<usize>| {
         length.is_some_and(|length| text.chars().nth(length).is_some())
     };
-    Ok(match (value, kind) {
+    match (value, column.kind) {
         (Value::Float(_), Kind::Integer)
+        | (Value::Timestamp(_), Kind::Date)
         | (Value::Bytes(_), Kind::Text(_) | Kind::PaddedText(_)) => true,
         (Value::Int(number), Kind::Real) => exceeds_mantissa(*number, f32::MANTISSA_DIGITS),
         (Value::Int(number), Kind::Double) => exceeds_mantissa(*number, f64::MANTISSA_DIGITS),
@@ -81,27 +89,18 @@ fn is_changed_by(value: &Value, kind: Kind) -> Result<bool, Reason> {
         (Value::Text(text), Kind::Real) => is_rounded_by::<f32>(text),
         (Value::Text(text), Kind::Double) => is_rounded_by::<f64>(text),
         (Value::Text(text), Kind::Numeric(Some(scale))) => exceeds(text, scale),
+        (Value::Text(text), Kind::Money(scale)) => {
+            exceeds(&text.replace(['$', ',', '(', ')'], ""), scale)
+        }
         // The assignment would remove spaces at the end.
         (Value::Text(text), Kind::Text(length)) => is_longer(text, length),
         (Value::Text(text), Kind::PaddedText(length)) => {
             text.ends_with(' ') || is_longer(text, length)
         }
-        (Value::Text(text), Kind::LocalTimestamp) => has_offset(text),
-        (Value::Text(text), Kind::Date) => has_offset(text) || has_time(text),
-        (Value::Timestamp(micros), Kind::Date) => timestamp(*micros)?.time() != NaiveTime::MIN,
+        (Value::Text(text), Kind::LocalTimestamp | Kind::LocalTime) => zone(text) > harmless_zone,
+        (Value::Text(text), Kind::Date) => zone(text) > Zone::Utc || has_time(text),
         _ => false,
-    })
-}
-
-/// PostgreSQL ignores the offset for a type without a time zone.
-fn has_offset(text: &str) -> bool {
-    DateTime::parse_from_rfc3339(text).is_ok_and(|time| time.offset().local_minus_utc() != 0)
-}
-
-fn has_time(text: &str) -> bool {
-    let text = text.replacen(' ', "T", 1);
-    let time = NaiveDateTime::parse_and_remainder(&text, "%Y-%m-%dT%H:%M:%S%.f");
-    time.is_ok_and(|(time, _)| time.time() != NaiveTime::MIN)
+    }
 }
 
 /// Converts a JSON array to the text of an array. Its depth is limited by that of [`Json`].
@@ -112,6 +111,10 @@ fn array_of(json: &str, column: &ColumnType) -> Result<String, Reason> {
         ("null", _) => element(&Value::Null),
         (json, Kind::Json) => element(&json.into()),
         (json, kind) if json.starts_with('[') && kind != Kind::Bytes => array_of(json, column),
+        // As a text, it keeps the zeros at its end.
+        (json, Kind::Numeric(_)) if Decimal::parse(json).is_some() => {
+            element(&scalar(json.into(), column, Usage::Stored)?)
+        }
         (json, _) => element(&scalar(value(json)?, column, Usage::Stored)?),
     }))
 }

@@ -7,7 +7,8 @@ use sqlx::postgres::PgRow;
 use sqlx::{PgConnection, Postgres, Row as _};
 
 use super::query;
-use crate::sql::catalog::{ColumnType, Kind, Table, quoted_table};
+use crate::SqlOptions;
+use crate::sql::catalog::{ColumnDefault, ColumnType, Kind, Table, quoted_name, quoted_table};
 use crate::sql::dialect::Dialect as _;
 use crate::sql::render::{Rendered, render};
 use crate::sql::statement_error::StatementError;
@@ -37,41 +38,82 @@ async fn with_base_types(
     query(Rendered { sql, values: vec![&value] })?.fetch_all(connection).await
 }
 
-pub(super) async fn table(connection: &mut PgConnection, name: &str) -> Result<Table, sqlx::Error> {
-    // The lowest bit of `tgtype`: for each row.
-    const COLUMNS: &str = "SELECT attname::text AS name, atttypid AS type, atttypmod AS modifier, \
-        attidentity = 'a' AS is_identity, \
-        EXISTS (SELECT FROM pg_constraint WHERE confrelid = $1::regclass AND attnum = ANY (confkey) \
-        AND confupdtype IN ('c', 'n', 'd')) AS has_update_cascades, \
-        (SELECT relkind NOT IN ('r', 'p') OR relhasrules FROM pg_class WHERE oid = $1::regclass) \
-        OR EXISTS (SELECT FROM pg_trigger WHERE NOT tgisinternal AND tgtype & 1 = 1 AND tgrelid IN \
-        (SELECT $1::regclass UNION SELECT relid FROM pg_partition_tree($1::regclass))) AS has_triggers, \
-        EXISTS (SELECT FROM pg_constraint WHERE confrelid = $1::regclass \
-        AND confdeltype IN ('c', 'n', 'd')) AS has_cascades \
-        FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped";
-    let mut table = Table {
-        name: quoted_table(name),
-        columns: std::collections::HashMap::new(),
-        other_columns: None,
-        has_triggers: false,
-        has_cascades: false,
-    };
+/// The columns of the table `$1`, each with the facts about the table.
+///
+/// The bits of `tgtype`: 1 for each row, 2 before, 8 deletions, 16 updates. A default is constant if its tree has only immutable
+/// functions, and neither a keyword like `CURRENT_DATE` nor a cast like `'now'::text::date`.
+const COLUMNS: &str = "WITH triggers AS (SELECT tgtype FROM pg_trigger WHERE NOT tgisinternal AND tgrelid IN \
+    (SELECT $1::regclass UNION SELECT relid FROM pg_partition_tree($1::regclass))) \
+    SELECT attname::text AS name, atttypid AS type, atttypmod AS modifier, \
+    attidentity = 'a' AS is_identity, attidentity <> '' AS has_sequence, attgenerated <> '' AS is_generated, \
+    CASE WHEN attgenerated = '' THEN pg_get_expr(tree, 0) END AS expression, \
+    tree::text !~ 'SQLVALUEFUNCTION|COERCEVIAIO' AND NOT EXISTS (SELECT FROM pg_proc WHERE provolatile <> 'i' \
+    AND oid = ANY (ARRAY(SELECT id[1]::oid FROM regexp_matches(tree::text, 'funcid ([0-9]+)', 'g') AS id)) \
+    AND prorettype <> 'money'::regtype) AS is_constant, scale(0::money::numeric) AS money_scale, \
+    EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisunique AND attnum = ANY (indkey) \
+    AND (indpred IS NOT NULL OR NOT indimmediate)) AS has_special_index, \
+    EXISTS (SELECT FROM pg_constraint WHERE confrelid = $1::regclass AND attnum = ANY (confkey) \
+    AND confupdtype IN ('c', 'n', 'd')) AS has_update_cascades, \
+    relkind NOT IN ('r', 'p') OR relhasrules OR EXISTS (SELECT FROM triggers WHERE tgtype & 1 = 1) AS has_triggers, \
+    EXISTS (SELECT FROM triggers WHERE tgtype & 19 = 19) AS can_skip_updates, \
+    relhasrules OR EXISTS (SELECT FROM triggers WHERE tgtype & 11 = 11) AS can_skip_deletions, \
+    row_security_active(attrelid) AS has_row_security, \
+    EXISTS (SELECT FROM pg_constraint WHERE confrelid = $1::regclass \
+    AND confdeltype IN ('c', 'n', 'd')) AS has_cascades \
+    FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid JOIN pg_type ON pg_type.oid = atttypid \
+    LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum, \
+    LATERAL (SELECT COALESCE(adbin, typdefaultbin) AS tree) AS defaults \
+    WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped";
+
+pub(super) async fn table(
+    connection: &mut PgConnection,
+    options: &SqlOptions,
+    name: &str,
+) -> Result<Table, sqlx::Error> {
+    let mut table = Table { name: quoted_table(name), ..Table::default() };
+    if let Some(schema) = options.schema.as_ref().filter(|_| !name.contains('.')) {
+        table.name = format!("{}.{}", quoted_name(schema), table.name);
+    }
     for row in with_base_types(connection, COLUMNS, table.name.as_str().into()).await? {
         table.has_triggers = row.try_get("has_triggers")?;
         table.has_cascades = row.try_get("has_cascades")?;
+        table.has_row_security = row.try_get("has_row_security")?;
+        table.can_skip_updates = row.try_get("can_skip_updates")?;
+        table.can_skip_deletions = row.try_get("can_skip_deletions")?;
         let column = ColumnType {
+            name: row.try_get("name")?,
             is_identity: row.try_get("is_identity")?,
             has_cascades: row.try_get("has_update_cascades")?,
+            has_special_index: row.try_get("has_special_index")?,
+            has_time_option: options.has_local_zone(),
+            default: column_default(&row)?,
             ..column_type(&row)?
         };
-        table.columns.insert(row.try_get("name")?, column);
+        table.columns.insert(column.name.clone(), column);
     }
     Ok(table)
 }
 
+fn column_default(row: &PgRow) -> Result<ColumnDefault, sqlx::Error> {
+    let declared: &str = row.try_get("declared")?;
+    Ok(match row.try_get::<Option<&str>, _>("expression")? {
+        _ if row.try_get("is_generated")? => ColumnDefault::Generated,
+        _ if row.try_get("has_sequence")? => ColumnDefault::Sequence,
+        None => ColumnDefault::Null,
+        Some(sql) if sql.starts_with("nextval(") => ColumnDefault::Sequence,
+        Some(sql) if row.try_get("is_constant")? => {
+            ColumnDefault::Constant(format!("CAST({sql} AS {declared})"))
+        }
+        Some(_) => ColumnDefault::Computed,
+    })
+}
+
 fn column_type(row: &PgRow) -> Result<ColumnType, sqlx::Error> {
     let (base, is_array): (&str, bool) = (row.try_get("base")?, row.try_get("is_array")?);
-    let kind = kind(base, row.try_get("base_modifier")?);
+    let kind = match base {
+        "money" => Kind::Money(row.try_get::<i32, _>("money_scale")?.into()),
+        _ => kind(base, row.try_get("base_modifier")?),
+    };
     let cast = match kind {
         _ if is_array => format!("{base}[]"),
         // The widest types: a key out of the column's range matches no row, and a widened column gets all digits.
@@ -94,6 +136,9 @@ fn kind(name: &str, modifier: i32) -> Kind {
         "numeric" => Kind::Numeric(length.map(|bits| ((bits & 0x7ff) ^ 0x400) as i64 - 0x400)),
         "text" | "character varying" => Kind::Text(length),
         "bpchar" => Kind::PaddedText(length),
+        "citext" => Kind::CaselessText,
+        "uuid" => Kind::Uuid,
+        "time without time zone" => Kind::LocalTime,
         "bytea" => Kind::Bytes,
         "json" | "jsonb" => Kind::Json,
         "date" => Kind::Date,

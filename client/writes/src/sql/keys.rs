@@ -1,0 +1,77 @@
+//! Finds keys that have several forms. A queue compares the bytes of keys, and so keeps the order of a row's operations only
+//! if all of them name it in one form.
+
+use chrono::NaiveDate;
+use scatterhoard_pending::{Row, Value};
+use tracing::warn;
+
+use super::catalog::{ColumnType, Kind, Table};
+use super::dialect::Dialect;
+use super::numbers::Decimal;
+use super::session::{Origin, Session};
+use super::statement_error::StatementError;
+
+impl<D: Dialect> Session<'_, D> {
+    pub(super) fn check_key(&self, table: &Table, row: &Row<'_>) -> Result<(), StatementError> {
+        if self.origin != Origin::Queue {
+            return Ok(());
+        }
+        for (name, value) in row.key() {
+            let column = name.as_str();
+            let Some(form) = missed_form(&value, table.column(column)?) else { continue };
+            if self.catalog.options.has_strict_keys {
+                return Err(StatementError::of_column(column, format!("the key must be {form}")));
+            }
+            if self.catalog.warnings.is_first(&["key", row.table(), column]) {
+                warn!(
+                    table = row.table(),
+                    column,
+                    "a key is not {form}: operations that name its row in another form can overtake it; \
+                     --strict-keys rejects such keys"
+                );
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the description of the canonical form, unless the value has it.
+fn missed_form(value: &Value, column: &ColumnType) -> Option<&'static str> {
+    let text = if let Value::Text(text) = value { Some(text.as_str()) } else { None };
+    let is_text = |is_canonical: fn(&str) -> bool| text.is_some_and(is_canonical);
+    let (is_canonical, form) = match column.kind {
+        Kind::Bool => (matches!(value, Value::Bool(_)), "a truth value"),
+        Kind::Integer => (matches!(value, Value::Int(_)), "an integer"),
+        Kind::Numeric(_) | Kind::Real | Kind::Double => (
+            text.is_none_or(is_shortest_number),
+            "an integer, or the shortest text of another number",
+        ),
+        Kind::Text(_) => (text.is_some(), "a text"),
+        Kind::PaddedText(_) => (is_text(|it| !it.ends_with(' ')), "a text without padding"),
+        Kind::CaselessText => (is_text(|it| it == it.to_lowercase()), "a text in lower case"),
+        Kind::Uuid => (is_text(is_canonical_uuid), "a UUID in lower case with hyphens"),
+        Kind::Date => {
+            let is_date =
+                |it: &str| it.parse::<NaiveDate>().is_ok_and(|date| date.to_string() == it);
+            (is_text(is_date), "a text like 2026-01-31")
+        }
+        Kind::LocalTimestamp | Kind::Timestamp => (text.is_none(), "a Value::Timestamp"),
+        Kind::Bytes => (text.is_none() || column.cast.is_none(), "bytes"),
+        Kind::Json | Kind::Money(_) | Kind::LocalTime | Kind::Other => return None,
+    };
+    (!is_canonical).then_some(form)
+}
+
+/// Also true for a text that is no number: SQLite keeps it in any column.
+fn is_shortest_number(text: &str) -> bool {
+    let unsigned = text.strip_prefix('-').unwrap_or(text);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, "1"));
+    let is_digits = |it: &str| !it.is_empty() && it.bytes().all(|byte| byte.is_ascii_digit());
+    let is_padded = (whole.starts_with('0') && whole != "0") || fraction.ends_with('0');
+    Decimal::parse(text).is_none()
+        || text.parse::<i64>().is_err() && is_digits(whole) && is_digits(fraction) && !is_padded
+}
+
+fn is_canonical_uuid(text: &str) -> bool {
+    text.split('-').map(str::len).eq([8, 4, 4, 4, 12]) && !text.contains(char::is_uppercase)
+}

@@ -1,0 +1,80 @@
+//! Waits for the locks of the application without holding locks that it needs.
+//!
+//! A batch first waits only briefly for any lock, so it gives up before PostgreSQL finds a deadlock and aborts the
+//! application. Its second attempt waits for the tables, and then for the rows that are in use, in the order of their keys.
+//! Only then it locks the others. Rejected: sorted locks for each batch, which cost a statement, and hold the first rows
+//! during the whole wait for a later one.
+
+use std::collections::{BTreeMap, HashSet};
+
+use scatterhoard_pending::{Change, Row};
+
+use super::catalog::Table;
+use super::dialect::Dialect;
+use super::session::{Session, Write};
+use super::statement_error::StatementError;
+
+const SAVEPOINT: &str = "SAVEPOINT scatterhoard_locks";
+const ROLLBACK: &str = "ROLLBACK TO SAVEPOINT scatterhoard_locks";
+
+impl<D: Dialect> Session<'_, D> {
+    /// Locks the rows of a batch. Afterwards, the transaction waits only briefly for other locks.
+    pub(super) async fn lock_rows(&mut self, writes: &[Write<'_>]) -> Result<(), StatementError> {
+        let mut groups = Vec::new();
+        for rows in by_table_and_key(writes).into_values() {
+            let table = self.table(rows[0].table()).await?;
+            self.execute_text(SAVEPOINT).await?;
+            match self.rows_in_use(&table, &rows).await {
+                Ok(used) => groups.push((table, rows, used)),
+                // A view, an invalid key, or a user who may only delete. The statements themselves wait then.
+                Err(StatementError::Rejected(_) | StatementError::Missing(_)) => {}
+                Err(error) => return Err(error.at(format_args!("table {}", table.name))),
+            }
+            self.execute_text(ROLLBACK).await?;
+        }
+        for (table, rows, used) in &groups {
+            for &position in used {
+                let row = rows[position];
+                self.select(table, row, &[], D::FOR_UPDATE).await.map_err(|it| it.at_row(row))?;
+            }
+        }
+        self.execute_text(D::WAIT_BRIEFLY).await?;
+        for (table, rows, _) in &groups {
+            self.sorted_positions(table, rows, D::FOR_UPDATE).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the table, and returns the positions of the rows that others have locked, in the order of their keys.
+    async fn rows_in_use(
+        &mut self,
+        table: &Table,
+        rows: &[&Row<'_>],
+    ) -> Result<Vec<usize>, StatementError> {
+        let lock = format!("LOCK TABLE {} IN ROW EXCLUSIVE MODE", table.name);
+        D::execute_text(self.connection(), &lock).await.map_err(StatementError::new::<D>)?;
+        let mut used = self.sorted_positions(table, rows, "").await?;
+        let skipping = format!("{} SKIP LOCKED", D::FOR_UPDATE);
+        let free: HashSet<_> =
+            self.sorted_positions(table, rows, &skipping).await?.into_iter().collect();
+        used.retain(|position| !free.contains(position));
+        Ok(used)
+    }
+}
+
+/// Groups the rows by the names of their table and key columns. The row of a statement may not exist in any table.
+fn by_table_and_key<'a>(writes: &[Write<'a>]) -> BTreeMap<Vec<String>, Vec<&'a Row<'a>>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for write in writes {
+        if let Write::Changes(row, changes) = *write
+            && changes.iter().any(|(change, _)| !matches!(change, Change::Statement { .. }))
+        {
+            let names = row.key().map(|(name, _)| name.to_string());
+            groups
+                .entry([row.table().to_owned()].into_iter().chain(names).collect())
+                .or_default()
+                .push(row);
+        }
+    }
+    groups
+}

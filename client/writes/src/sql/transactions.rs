@@ -1,0 +1,305 @@
+//! Transactions with receipts.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use scatterhoard_pending::{Batch, BatchNumber, Changes, Row, Value, WorkerToken};
+use tokio::sync::Semaphore;
+
+use super::database::{Database, Failure};
+use super::dialect::Dialect;
+use super::rejected::RejectedBy;
+use super::render::Template;
+use super::session::{Origin, Session, TableRow, Write};
+use crate::{BatchCounts, RejectedRow, SinkError};
+
+/// Batches that wait for locks at the same time. Others fail and are repeated, so that workers and connections remain for
+/// other tables.
+const WAITING_BATCHES_MAX: usize = 2;
+
+/// After so many second attempts, one waits long also for the locks of statements, triggers and foreign keys, while it holds
+/// its rows. Otherwise a lock that is never free would stop the bucket.
+const ATTEMPTS_PER_LONG_WAIT: u32 = 8;
+
+/// Runs when the rows of a transaction are known to be valid, before its commit.
+pub(super) type BeforeCommit<'a> = BoxFuture<'a, Result<(), SinkError>>;
+
+/// State that the batches of a sink share.
+#[derive(Debug)]
+pub(super) struct Batches {
+    buckets: Mutex<HashMap<String, BucketState>>,
+    waiting: Semaphore,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct BucketState {
+    /// The number that the receipt had last.
+    written: BatchNumber,
+    /// Attempts that have waited for locks since the last commit.
+    waits_count: u32,
+}
+
+impl Default for Batches {
+    fn default() -> Self {
+        Self { buckets: Mutex::default(), waiting: Semaphore::new(WAITING_BATCHES_MAX) }
+    }
+}
+
+impl Batches {
+    fn update(&self, bucket: &str, change: impl FnOnce(&mut BucketState)) -> BucketState {
+        let mut buckets = self.buckets.lock();
+        let state = buckets.entry(bucket.to_owned()).or_default();
+        change(state);
+        *state
+    }
+}
+
+/// The content of a transaction.
+#[derive(Clone, Copy)]
+struct Work<'a> {
+    /// The first statement, which must change a row.
+    receipt: Option<&'a Template>,
+    writes: &'a [Write<'a>],
+    locking: Locking,
+}
+
+/// See [`super::locks`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Locking {
+    /// Not a batch: it waits like any transaction of the application.
+    Plain,
+    Brief,
+    Sorted,
+    SortedThenLong,
+}
+
+impl<D: Dialect> Database<D> {
+    /// `sql`: a statement that names one table of this crate.
+    fn own(&self, sql: &str, values: impl Into<Vec<Value>>) -> Template {
+        let start = format!("{}scatterhoard_", self.catalog.own_prefix);
+        Template::new(sql.replacen("scatterhoard_", &start, 1), values)
+    }
+
+    pub(super) async fn last_written_batch(&self, bucket: &str) -> Result<BatchNumber, SinkError> {
+        let select =
+            self.own("SELECT number FROM scatterhoard_batches WHERE bucket = ?", [bucket.into()]);
+        let mut guard = self.acquire().await?;
+        let result =
+            async { Ok(self.begin_read(&mut guard.connection).await?.fetch(&select).await?) };
+        let result = result.await;
+        match guard.finish(result)?.first().map(Vec::as_slice) {
+            Some([Value::Int(number)]) => Ok(BatchNumber(number.cast_unsigned())),
+            _ => Ok(BatchNumber(0)),
+        }
+    }
+
+    pub(super) async fn fence(
+        &self,
+        bucket: &str,
+        token: WorkerToken,
+    ) -> Result<BatchNumber, SinkError> {
+        const INSERT: &str = "INSERT INTO scatterhoard_batches (bucket, number, token) \
+                              VALUES (?, 0, 0) ON CONFLICT (bucket) DO NOTHING";
+        // Also for an equal token: it waits for a transaction whose connection was lost.
+        const UPDATE: &str = "UPDATE scatterhoard_batches SET token = ? \
+                              WHERE bucket = ? AND token <= ? RETURNING number";
+        let (name, token) = (Value::from(bucket), number(token.0)?);
+        let insert = self.own(INSERT, [name.clone()]);
+        let update = self.own(UPDATE, [token.clone(), name, token]);
+        let written = BatchNumber(self.create_and_read(&insert, &update).await?);
+        self.batches.update(bucket, |state| state.written = written);
+        Ok(written)
+    }
+
+    /// Returns the position in a file that is replayed to this table.
+    pub(super) async fn replay_position(&self, table: &str, file: &str) -> Result<u64, SinkError> {
+        const INSERT: &str = "INSERT INTO scatterhoard_replays (file, position) \
+                              VALUES (?, 0) ON CONFLICT (file) DO NOTHING";
+        const SELECT: &str = "SELECT position FROM scatterhoard_replays WHERE file = ?";
+        // Fails if nothing can be inserted. That is not an error of the rows.
+        let check = format!("EXPLAIN INSERT INTO {} DEFAULT VALUES", self.table(table).await?.name);
+        let mut guard = self.acquire().await?;
+        let checked =
+            async { Ok(self.begin(&mut guard.connection).await?.execute_text(&check).await?) };
+        let checked = checked.await;
+        guard.finish(checked)?;
+        let (insert, select) = (self.own(INSERT, [file.into()]), self.own(SELECT, [file.into()]));
+        self.create_and_read(&insert, &select).await
+    }
+
+    /// Creates a row in a table of this crate, and returns a number from it.
+    async fn create_and_read(&self, insert: &Template, read: &Template) -> Result<u64, SinkError> {
+        let mut guard = self.acquire().await?;
+        let result = async {
+            let mut session = self.begin(&mut guard.connection).await?;
+            session.execute_own(insert).await?;
+            let rows = session.fetch(read).await?;
+            session.commit().await?;
+            match rows.first().map(Vec::as_slice) {
+                Some([Value::Int(number)]) => Ok(number.cast_unsigned()),
+                _ => Err(Failure::Sink(SinkError::Fenced)),
+            }
+        };
+        let result = result.await;
+        Ok(guard.finish(result)?)
+    }
+
+    pub(super) async fn write(
+        &self,
+        bucket: &str,
+        batch: &Batch,
+    ) -> Result<BatchCounts, SinkError> {
+        // With a lower number than before, the database has lost batches. The worker reports that when it fences again.
+        const UPDATE: &str = "UPDATE scatterhoard_batches SET number = ? \
+                              WHERE bucket = ? AND token = ? AND number < ? AND number >= ?";
+        let last = number(self.batches.buckets.lock().get(bucket).map_or(0, |it| it.written.0))?;
+        let (number, token) = (number(batch.number.0)?, number(batch.token.0)?);
+        let receipt = self.own(UPDATE, [number.clone(), bucket.into(), token, number, last]);
+        let writes: Vec<_> =
+            batch.rows.iter().map(|row| Write::Changes(&row.row, &row.changes)).collect();
+        let work = Work { receipt: Some(&receipt), writes: &writes, locking: Locking::Brief };
+        let mut result = self.transact(work, None).await;
+        if let Err(Failure::Timeout(_)) = result
+            && let Ok(_permit) = self.batches.waiting.try_acquire()
+        {
+            let state =
+                self.batches.update(bucket, |it| it.waits_count = it.waits_count.wrapping_add(1));
+            let is_long = state.waits_count.is_multiple_of(ATTEMPTS_PER_LONG_WAIT);
+            let locking = if is_long { Locking::SortedThenLong } else { Locking::Sorted };
+            result = self.transact(Work { locking, ..work }, None).await;
+        }
+        let counts = result?;
+        self.batches
+            .update(bucket, |it| *it = BucketState { written: batch.number, waits_count: 0 });
+        Ok(counts)
+    }
+
+    pub(super) async fn write_row(
+        &self,
+        row: &Row<'_>,
+        changes: &Changes,
+    ) -> Result<(), SinkError> {
+        let writes = &[Write::Changes(row, changes)];
+        let written =
+            self.transact(Work { receipt: None, writes, locking: Locking::Plain }, None).await;
+        written.map(drop).map_err(Failure::of_direct_write)
+    }
+
+    /// Inserts the rows in this range of a file, and stores its end as the position. Rows that are `None` or rejected are left
+    /// out; `on_rejected` gets their positions. Returns their number.
+    pub(super) async fn replay<'a>(
+        &self,
+        table: &str,
+        mut rows: Vec<Option<TableRow>>,
+        file: &str,
+        range: Range<u64>,
+        on_rejected: &(dyn Fn(Vec<usize>) -> BeforeCommit<'a> + Sync),
+    ) -> Result<u64, SinkError> {
+        const UPDATE: &str =
+            "UPDATE scatterhoard_replays SET position = ? WHERE file = ? AND position = ?";
+        let receipt = self.own(UPDATE, [number(range.end)?, file.into(), number(range.start)?]);
+        // Each repetition leaves out at least one more row.
+        loop {
+            let (valid, rejected): (Vec<_>, Vec<_>) =
+                (0..rows.len()).partition(|&position| rows[position].is_some());
+            let writes: Vec<_> =
+                rows.iter().flatten().map(|row| Write::Insert(table, row)).collect();
+            let rejected_count = rejected.len() as u64;
+            let before_commit = (rejected_count > 0).then(|| on_rejected(rejected));
+            let work = Work { receipt: Some(&receipt), writes: &writes, locking: Locking::Plain };
+            match self.transact(work, before_commit).await {
+                Ok(_) => return Ok(rejected_count),
+                Err(Failure::Sink(SinkError::Rejected(found))) => {
+                    found.iter().for_each(|row| rows[valid[row.position]] = None);
+                }
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+    }
+
+    /// Writes rows in one transaction, or finds rejected ones.
+    async fn transact(
+        &self,
+        work: Work<'_>,
+        mut before_commit: Option<BeforeCommit<'_>>,
+    ) -> Result<BatchCounts, Failure> {
+        let mut guard = self.acquire().await.map_err(Failure::Sink)?;
+        let connection = &mut *guard.connection;
+        let mut result = Err(Failure::Rejected(RejectedBy::Statement, String::new()));
+        let writes = work.writes;
+        // After a timeout, one by one: that shows a slow row, and each statement is shorter.
+        let is_first = matches!(work.locking, Locking::Plain | Locking::Brief);
+        // The second attempt also has the current schema.
+        for is_together in [is_first && writes.len() > 1, false] {
+            let attempt = async {
+                let mut session = self.start(&mut *connection, work).await?;
+                match is_together {
+                    true => session.write_together(writes).await?,
+                    false => session.write_each(writes).await?,
+                }
+                if before_commit.is_some() {
+                    D::check_constraints(session.connection()).await.map_err(Failure::of_commit)?;
+                }
+                if let Some(before_commit) = before_commit.take() {
+                    before_commit.await.map_err(Failure::Sink)?;
+                }
+                session.commit().await.map_err(Failure::of_commit)
+            };
+            result = attempt.await;
+            if !matches!(result, Err(Failure::Rejected(..))) {
+                return guard.finish(result);
+            }
+            self.catalog.expire();
+        }
+        if let Err(Failure::Rejected(by, _)) = result {
+            match self.find_rejected(connection, work, by).await {
+                // The rows are valid now.
+                Ok(rows) if rows.is_empty() => {}
+                Ok(rows) => result = Err(Failure::Sink(SinkError::Rejected(rows))),
+                Err(error) => result = Err(error),
+            }
+        }
+        guard.finish(result)
+    }
+
+    async fn find_rejected(
+        &self,
+        connection: &mut D::Connection,
+        work: Work<'_>,
+        by: RejectedBy,
+    ) -> Result<Vec<RejectedRow>, Failure> {
+        Ok(self.start(connection, work).await?.find_rejected(work.writes, by).await?)
+    }
+
+    /// Begins a transaction, and executes all that precedes its rows.
+    async fn start<'a>(
+        &'a self,
+        connection: &'a mut D::Connection,
+        work: Work<'_>,
+    ) -> Result<Session<'a, D>, Failure> {
+        let settings = if work.locking == Locking::Brief { D::WAIT_BRIEFLY } else { "" };
+        let mut session = self.begin_with(connection, settings).await?;
+        if let Some(receipt) = work.receipt
+            && session.execute_own(receipt).await? == 0
+        {
+            return Err(Failure::Sink(SinkError::Fenced));
+        }
+        if work.locking != Locking::Plain {
+            session.origin = Origin::Queue;
+        }
+        if let Locking::Sorted | Locking::SortedThenLong = work.locking {
+            session.lock_rows(work.writes).await?;
+        }
+        if work.locking == Locking::SortedThenLong {
+            session.execute_text(D::WAIT_LONG).await?;
+        }
+        Ok(session)
+    }
+}
+
+fn number(version: u64) -> Result<Value, SinkError> {
+    let too_large = |_| SinkError::Unavailable("the version exceeds 63 bits".to_owned());
+    i64::try_from(version).map(Value::Int).map_err(too_large)
+}

@@ -1,0 +1,116 @@
+//! Compares the receipt in the database with the last batch that the bucket has confirmed.
+//!
+//! | the receipt is | cause | action |
+//! |---|---|---|
+//! | lower | the database has lost batches | It is raised, because loads refuse an outdated receipt. |
+//! | higher, and below the next batch | the cluster has lost steps, or another queue has this name | Older operations count as possibly repeated. |
+//! | above the next batch | the same | The rows become dead letters. |
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use scatterhoard_pending::{Answer, Batch, BatchNumber, POSSIBLY_WRITTEN, Query, Row, WorkerToken};
+use tokio::time::Instant;
+use tracing::info;
+
+use super::{BucketError, BucketWorker, Lease};
+use crate::TransactionalSink;
+
+/// Time between two checks of a bucket without batches.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The number of a batch is a version of its partition: the time in milliseconds, followed by so many bits.
+const SEQUENCE_BITS: u32 = 11;
+
+/// The causes of a receipt that the cluster does not know.
+pub(super) const FOREIGN_RECEIPT: &str = "another cluster or database uses the same queue name for this SQL database, \
+    or the cluster has lost recent writes";
+
+impl<S: TransactionalSink> BucketWorker<S> {
+    /// Checks the receipt of a bucket without a batch, if that is due.
+    pub(super) async fn check_idle(&mut self, token: WorkerToken) -> Result<(), BucketError> {
+        if self.is_ending || self.checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+            return Ok(());
+        }
+        let confirmed = self.query_confirmed().await.unwrap_or(self.confirmed);
+        if confirmed > BatchNumber(0) {
+            let written = self.shared.sink.last_written_batch(&self.bucket, token);
+            if self.with_timeout(written).await?? < confirmed {
+                self.lease = Some(Lease { token, written: Some(self.fence(token).await?) });
+            }
+        }
+        self.checked_at = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Fences older workers, and returns the number in the receipt: at least that of the last confirmed batch.
+    pub(super) async fn fence(&self, token: WorkerToken) -> Result<BatchNumber, BucketError> {
+        // Before the receipt is read: a batch is confirmed only after its commit.
+        let confirmed = self.query_confirmed().await.unwrap_or(self.confirmed);
+        let written = self.with_timeout(self.shared.sink.fence(&self.bucket, token)).await??;
+        if written >= confirmed {
+            return Ok(written);
+        }
+        // First, because nothing shows the loss afterwards.
+        self.shared.count_outdated_receipt();
+        self.report(
+            "the database has lost batches that it had committed: it was restored or emptied, or has failed over",
+        )
+        .await;
+        let empty = Batch { token, number: confirmed, rows: Arc::default() };
+        self.with_timeout(self.shared.sink.write(&self.bucket, &empty)).await??;
+        Ok(confirmed)
+    }
+
+    /// Counts the operations of a batch that were pending at the time of a written batch which the cluster does not know.
+    pub(super) async fn check_repetitions(&self, batch: &Batch, written: BatchNumber) {
+        let older = batch.rows.iter().filter(|row| row.since_ms <= written.0 >> SEQUENCE_BITS);
+        let operations = older.map(|row| row.operations_count).sum();
+        if operations > 0 && self.query_confirmed().await.is_some_and(|it| it < written) {
+            self.report_repetitions(written, operations).await;
+        }
+    }
+
+    /// `unknown`: the written batch that the cluster does not know. It is reported once.
+    pub(super) async fn report_repetitions(&self, unknown: BatchNumber, operations: u64) {
+        if self.last_unknown.swap(unknown.0, Relaxed) != unknown.0 {
+            self.shared.count_possibly_repeated(operations);
+            self.report(&format!("operations may be written twice: {FOREIGN_RECEIPT}")).await;
+        }
+    }
+
+    /// Moves all rows to the dead letters, because the database has a later batch.
+    pub(super) async fn reject_overtaken(&self, batch: &mut Batch) -> Result<(), BucketError> {
+        let error =
+            format!("{POSSIBLY_WRITTEN}: the database has a later batch; {FOREIGN_RECEIPT}");
+        self.reject(batch, (0..batch.rows.len()).map(|at| (at, error.clone())).collect()).await?;
+        self.report(&error).await;
+        Ok(())
+    }
+
+    /// Returns `None` if the cluster does not answer, or its user may not ask. Batches are written without the answer.
+    async fn query_confirmed(&self) -> Option<BatchNumber> {
+        if self.shared.is_query_denied.load(Relaxed) {
+            return None;
+        }
+        // The answer for any row has the number.
+        let mut query = Vec::new();
+        Query::Row(Row::new("any", [("id", 0)]).expect("valid names")).encode(&mut query);
+        match self.shared.transport.query(&self.bucket, &query).await {
+            Ok(answer) => match Answer::decode(&answer).ok()? {
+                Answer::Row(row) => Some(row.confirmed),
+                Answer::DeadLetters(_) | Answer::Statistics(_) => None,
+            },
+            Err(error) => {
+                if error.is_permission_denied() && !self.shared.is_query_denied.swap(true, Relaxed)
+                {
+                    info!(
+                        "without +hoard.pending.read, some lost or repeated batches are not detected"
+                    );
+                }
+                None
+            }
+        }
+    }
+}
