@@ -1,5 +1,6 @@
 //! Write-behind with real processes and PostgreSQL: nodes, workers and the database are killed while producers write.
 
+mod operators;
 mod recorded;
 
 use std::collections::HashMap;

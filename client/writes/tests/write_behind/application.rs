@@ -67,11 +67,25 @@ impl Application {
         }
     }
 
+    pub(crate) fn is_postgres(&self) -> bool {
+        matches!(self.database, Database::Postgres(..))
+    }
+
+    /// Connects to PostgreSQL with these further parameters in the URL.
+    pub(crate) async fn connect(&self, parameters: &str) -> SqlSink {
+        let url = format!("{}&{parameters}", self.server().url());
+        SqlSink::connect(&url).await.expect("it runs")
+    }
+
     pub(crate) async fn run(&self, sql: &str) {
+        self.try_run(sql).await.expect(sql);
+    }
+
+    pub(crate) async fn try_run(&self, sql: &str) -> Result<(), sqlx::Error> {
         let query = sqlx::raw_sql(AssertSqlSafe(sql.to_owned()));
         match &self.database {
-            Database::Postgres(pool, _) => drop(query.execute(pool).await.expect(sql)),
-            Database::Sqlite(pool) => drop(query.execute(pool).await.expect(sql)),
+            Database::Postgres(pool, _) => query.execute(pool).await.map(drop),
+            Database::Sqlite(pool) => query.execute(pool).await.map(drop),
         }
     }
 
@@ -100,6 +114,13 @@ impl Application {
         self.finish(self.worker(&self.sink, allowed).start()).await
     }
 
+    /// Writes the pending operations of a table with this sink.
+    pub(crate) async fn flush(&self, sink: &SqlSink, table: &str) -> WorkerReport {
+        let worker = self.worker(sink, &[table]).start();
+        let flushed = worker.flush_and_shutdown(Instant::now() + PATIENCE).await;
+        flushed.unwrap_or_else(|error| panic!("{error}: {:?}", self.cluster.statistics()))
+    }
+
     /// Stops a worker when no row is pending.
     pub(crate) async fn finish(&self, worker: Worker) -> WorkerReport {
         self.wait_until(|| self.cluster.pending_rows() == 0).await;
@@ -126,4 +147,11 @@ impl Application {
 /// The row with this id. All such rows have one group, so they are in one batch.
 pub(crate) fn row(table: &str, id: i64) -> Row<'static> {
     Row::new(table, [("id", id)]).expect("valid").with_group(0)
+}
+
+/// The seeds of a random test: `count` from 0 on, or the range in `SQL_SEEDS`, such as `100..200`.
+pub(crate) fn seeds(count: u64) -> std::ops::Range<u64> {
+    let Ok(range) = std::env::var("SQL_SEEDS") else { return 0..count };
+    let (first, end) = range.split_once("..").expect("a range");
+    first.parse().expect("a number")..end.parse().expect("a number")
 }

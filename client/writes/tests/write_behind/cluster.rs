@@ -19,6 +19,7 @@ use tokio::time::Instant;
 pub(crate) struct Cluster {
     buckets: Arc<Mutex<Buckets>>,
     fault: Arc<Mutex<Fault>>,
+    pub(crate) may_query: bool,
 }
 
 struct Buckets {
@@ -60,12 +61,12 @@ impl Cluster {
             writes_count: 0,
             version_2_error: None,
         };
-        Self { buckets: Arc::new(Mutex::new(buckets)), fault: no_fault() }
+        Self { buckets: Arc::new(Mutex::new(buckets)), fault: no_fault(), may_query: true }
     }
 
     /// The same cluster for another process, without faults.
     pub(crate) fn for_process(&self) -> Self {
-        Self { buckets: Arc::clone(&self.buckets), fault: no_fault() }
+        Self { buckets: Arc::clone(&self.buckets), fault: no_fault(), may_query: true }
     }
 
     pub(crate) fn set_fault(&self, fault: impl FnMut(&Request<'_>) -> Delivery + Send + 'static) {
@@ -83,6 +84,26 @@ impl Cluster {
     /// Loses all replicas.
     pub(crate) fn lose_buckets(&self) {
         self.buckets.lock().buckets.clear();
+    }
+
+    pub(crate) fn snapshot(&self) -> HashMap<String, Vec<u8>> {
+        let mut snapshot = HashMap::new();
+        for (name, bucket) in &self.buckets.lock().buckets {
+            bucket.encode(snapshot.entry(name.clone()).or_default());
+        }
+        snapshot
+    }
+
+    pub(crate) fn restore(&self, snapshot: &HashMap<String, Vec<u8>>) {
+        let buckets = snapshot
+            .iter()
+            .map(|(name, bytes)| (name.clone(), Bucket::decode(bytes).expect("valid")));
+        self.buckets.lock().buckets = buckets.collect();
+    }
+
+    /// The last errors of all buckets.
+    pub(crate) fn errors(&self) -> String {
+        self.statistics().into_iter().filter_map(|it| Some(it.last_error?.0 + "\n")).collect()
     }
 
     pub(crate) fn writes_count(&self) -> u64 {
@@ -113,7 +134,7 @@ impl Cluster {
     pub(crate) fn apply<'a>(&self, bucket: &str, request: impl Into<RequestV2<'a>>) -> Reply {
         let request = request.into();
         let buckets = &mut *self.buckets.lock();
-        buckets.version += 1;
+        buckets.version = (buckets.version + 1).max(buckets.now_ms() << 11);
         buckets.writes_count += u64::from(matches!(request, RequestV2::V1(Request::Write { .. })));
         let context = Context {
             now_ms: buckets.now_ms(),
@@ -171,6 +192,10 @@ impl Transport for Cluster {
         bucket: &'a str,
         query: &'a [u8],
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
+        if !self.may_query {
+            let error = Error::Refused { code: "NOPERM".to_owned(), text: String::new() };
+            return ready(Err(error)).boxed();
+        }
         let query = Query::decode(query).expect("encoded by the library");
         let mut encoded = Vec::new();
         let mut buckets = self.buckets.lock();

@@ -31,6 +31,10 @@ impl Database {
         self.tables.lock().is_down = is_down;
     }
 
+    pub(crate) fn lose_receipts(&self) {
+        self.tables.lock().receipts.clear();
+    }
+
     pub(crate) fn insert(&self, row: Row<'static>) {
         self.tables.lock().rows.insert(row, RowContent::new());
     }

@@ -1,0 +1,178 @@
+//! Options of a sink, and the warnings that name them.
+
+use scatterhoard_writes::{Counter, Row, SqlOptions, SqlSink, Statement, Value};
+
+use crate::application::{Application, row};
+use crate::log::Log;
+
+/// 2026-06-01 12:00:00 UTC.
+const NOON: i64 = 1_780_315_200_000_000;
+
+#[tokio::test]
+async fn rows_that_a_policy_hides_are_reported_or_wait() {
+    let log = Log::start();
+    let app = Application::postgres(
+        "CREATE TABLE posts (id bigint PRIMARY KEY, likes bigint); INSERT INTO posts SELECT generate_series(1, 6), 0; \
+         CREATE ROLE worker; GRANT ALL ON ALL TABLES IN SCHEMA public TO worker; \
+         ALTER TABLE posts ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON posts USING (id <= 2); \
+         CREATE POLICY shown ON posts FOR SELECT USING (id <= 4)",
+    )
+    .await;
+    let sink = app.connect("options[role]=worker").await;
+    for id in [1, 3, 5] {
+        app.writes
+            .add(Counter::new("posts", "likes").row("id", id).with_group(0), 1)
+            .await
+            .unwrap();
+        app.writes.delete(row("posts", id + 1)).await.unwrap();
+    }
+    assert_eq!(app.flush(&sink, "posts").await.rejected_rows, 2, "the visible ones");
+    assert_eq!(app.select("id || ':' || likes", "posts ORDER BY id").await, "1:1,3:0,4:0,5:0,6:0");
+    assert!(app.cluster.errors().contains("--row-security-off"));
+    assert_eq!(log.count("row-level security hides it"), 1);
+
+    app.writes.delete(row("posts", 6)).await.unwrap();
+    let sink = sink.with_options(SqlOptions::new().row_security_off()).await.unwrap();
+    let worker = app.worker(&sink, &["posts"]).start();
+    app.wait_until(|| app.cluster.errors().contains("affected by row-level security")).await;
+    app.run("ALTER ROLE worker BYPASSRLS").await;
+    app.finish(worker).await;
+    assert_eq!(app.select("max(id)", "posts").await, "5");
+}
+
+#[tokio::test]
+async fn a_key_in_another_form_gets_a_warning_or_is_rejected() {
+    let uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
+    let cases: [(&str, Value, Value); 6] = [
+        ("bigint", 17.into(), "17".into()),
+        ("text", "017".into(), 17.into()),
+        ("numeric", "1.5".into(), "1.50".into()),
+        ("uuid", uuid.into(), uuid.to_uppercase().into()),
+        ("date", "2026-06-01".into(), "2026-6-1".into()),
+        ("timestamptz", Value::Timestamp(NOON), "2026-06-01 14:00+02".into()),
+    ];
+    for app in Application::both("").await {
+        let strict = app.sink.with_options(SqlOptions::new().strict_keys()).await.unwrap();
+        for (declared, canonical, other) in &cases[..if app.is_postgres() { 6 } else { 3 }] {
+            let log = Log::start();
+            let table = format!("by_{declared}");
+            app.run(&format!("CREATE TABLE {table} (id {declared} PRIMARY KEY, n int)")).await;
+            let put = async |key: &Value, sink| {
+                let row = Row::new(&table, [("id", key.clone())]).unwrap();
+                app.writes.put(row, [("n", 1)]).await.unwrap();
+                app.flush(sink, &table).await.rejected_rows
+            };
+            assert_eq!(
+                [put(canonical, &strict).await, put(other, &strict).await],
+                [0, 1],
+                "{declared}"
+            );
+            put(other, &app.sink).await;
+            put(other, &app.sink).await;
+            assert_eq!(log.count("--strict-keys"), 1, "{declared}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_schema_selects_tables_and_moves_no_receipt() {
+    let log = Log::start();
+    let app = Application::postgres(
+        r#"CREATE TABLE posts (id bigint PRIMARY KEY, n int); CREATE SCHEMA "it's-?";
+           CREATE TABLE "it's-?".posts (LIKE posts INCLUDING ALL); CREATE TABLE "it's-?".videos (LIKE posts INCLUDING ALL);
+           CREATE TABLE "it's-?".scatterhoard_batches (LIKE scatterhoard_batches INCLUDING ALL)"#,
+    )
+    .await;
+    let appended = app.connect("schema=it's-%3F&sslpassword=secret").await;
+    let selected = appended.with_options(SqlOptions::new().schema("it's-?")).await.unwrap();
+    for (id, table, sink) in
+        [(1, "videos", &appended), (2, "posts", &appended), (3, "posts", &selected)]
+    {
+        app.writes.put(row(table, id), [("n", 1)]).await.unwrap();
+        app.flush(sink, table).await;
+        assert!(sink.load_with_pending(&app.writes, &row(table, id)).await.unwrap().is_some());
+    }
+    assert_eq!(app.select("id", "posts").await, "2", "as older workers do");
+    assert_eq!(selected.query::<i64>(Statement::new("SELECT id FROM posts")).await.unwrap(), [3]);
+    assert_eq!(app.select("count(*)", r#""it's-?".scatterhoard_batches"#).await, "0");
+    assert_eq!(["--schema", "sslpassword", "secret"].map(|it| log.count(it)), [1, 1, 0]);
+    let error = app.sink.with_options(SqlOptions::new().schema("typo")).await.unwrap_err();
+    assert_eq!(error.to_string(), "the database has no schema \"typo\"");
+}
+
+#[tokio::test]
+async fn a_url_that_demands_tls_does_not_connect_without_it() {
+    let app = Application::postgres("").await;
+    let url = app.server().url();
+    for demand in [
+        "ssl=true",
+        "ssl=1",
+        "channel_binding=require",
+        "sslmode=no-verify",
+        "ssl=true&sslmode=disable",
+    ] {
+        let error = SqlSink::connect(&format!("{url}&{demand}")).await.unwrap_err().to_string();
+        assert!(error.contains("TLS"), "{demand}: {error}");
+    }
+    for scheme in ["postgresql+psycopg", "postgis", "jdbc:postgresql"] {
+        let url = url.replacen("postgres", scheme, 1) + "&ssl=false&pgbouncer=true";
+        SqlSink::connect(&url).await.expect(scheme);
+    }
+    let error = SqlSink::connect("postgres://app@127.0.0.1:1,127.0.0.1:2/app").await.unwrap_err();
+    assert!(error.to_string().contains("several hosts"), "{error}");
+}
+
+#[tokio::test]
+async fn a_time_zone_applies_to_values_and_defaults() {
+    let log = Log::start();
+    let app = Application::postgres(
+        "ALTER DATABASE postgres SET timezone = 'Asia/Shanghai'; \
+         CREATE TABLE events (id bigint PRIMARY KEY, at timestamp, created timestamp DEFAULT now())",
+    )
+    .await;
+    let local = app.sink.with_options(SqlOptions::new().time_zone("Asia/Shanghai")).await.unwrap();
+    for (ids, sink) in [([1, 2], &app.sink), ([3, 4], &local)] {
+        for id in ids {
+            app.writes.put(row("events", id), [("at", Value::Timestamp(NOON))]).await.unwrap();
+        }
+        app.flush(sink, "events").await;
+    }
+    let hours = "extract(hour FROM at) || '+' || (extract(epoch FROM created - now()) / 3600)::int";
+    assert_eq!(app.select(hours, "events ORDER BY id").await, "12+0,12+0,20+8,20+8");
+    assert_eq!(log.count("--time-zone"), 1);
+    local.put::<()>(row("events", 5), [("at", "2026-06-01T12:00:00Z")]).await.unwrap_err();
+    for zone in ["Mars/Olympus'", "+08:00"] {
+        let error = app.sink.with_options(SqlOptions::new().time_zone(zone)).await.unwrap_err();
+        assert!(error.to_string().contains(zone), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn times_of_sqlite_can_have_the_format_of_django() {
+    let app = Application::sqlite("CREATE TABLE events (id bigint PRIMARY KEY, at datetime)").await;
+    let sink = app.sink.with_options(SqlOptions::new().sqlite_times()).await.unwrap();
+    app.sink.put::<()>(row("events", 1), [("at", Value::Timestamp(NOON))]).await.unwrap();
+    sink.put::<()>(row("events", 2), [("at", Value::Timestamp(NOON))]).await.unwrap();
+    sink.put::<()>(row("events", 3), [("at", "2026-06-01T14:00:00.5+02:00")]).await.unwrap();
+    let expected =
+        "2026-06-01T12:00:00.000000+00:00,2026-06-01 12:00:00,2026-06-01 12:00:00.500000";
+    assert_eq!(app.select("at", "events ORDER BY id").await, expected);
+    let at_noon = Statement::new("SELECT id FROM events WHERE at = ?").bind(Value::Timestamp(NOON));
+    assert_eq!(sink.query::<i64>(at_noon).await.unwrap(), [2]);
+}
+
+#[tokio::test]
+async fn a_sink_starts_on_a_copy_of_its_schema() {
+    let [sqlite, postgres] = Application::both("DELETE FROM scatterhoard_migrations").await;
+    postgres.run("CREATE ROLE worker; GRANT SELECT ON scatterhoard_migrations TO worker").await;
+    postgres.connect("options[role]=worker").await;
+    let file = format!("sqlite://{}/app.db", sqlite.directory.path().display());
+    for (app, url) in [(&sqlite, file), (&postgres, postgres.server().url())] {
+        SqlSink::connect(&url).await.unwrap();
+        assert_eq!(
+            app.select("count(*)", "scatterhoard_migrations").await,
+            "2",
+            "older releases need them"
+        );
+    }
+}

@@ -1,0 +1,122 @@
+//! Receipts that the cluster does not expect: a shared queue name, and a database or cluster that has lost writes.
+
+use std::time::Duration;
+
+use scatterhoard_pending::{Request, WorkerId};
+use scatterhoard_writes::{Counter, WaitError, Worker, WorkerReport, Writes};
+use tokio::time::{Instant, sleep};
+
+use crate::application::{Application, row};
+use crate::cluster::Cluster;
+use crate::database::Database;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+async fn like(writes: &Writes) {
+    let likes = Counter::new("posts", "likes").row("id", 1).with_group(0);
+    writes.add(likes, 1).await.expect("accepted");
+}
+
+fn queue() -> (Cluster, Writes) {
+    let cluster = Cluster::new();
+    (cluster.clone(), Writes::builder(cluster).build())
+}
+
+fn database() -> Database {
+    let database = Database::default();
+    database.insert(row("posts", 1));
+    database
+}
+
+async fn work(writes: &Writes, database: &Database) -> WorkerReport {
+    sleep(SECOND).await;
+    let worker = Worker::builder(writes, database.clone()).table("posts").start();
+    sleep(3 * SECOND).await;
+    worker.shutdown(Instant::now() + SECOND).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_another_queue_of_its_name_has_overtaken_becomes_dead_letters() {
+    let [(cluster, first), (_, second)] = [queue(), queue()];
+    let database = database();
+    like(&first).await;
+    let take =
+        Request::Take { worker: WorkerId(1), lease_ms: 1, rows_max: 9, bytes_max: 999, error: "" };
+    cluster.apply(&format!("default:{}", row("posts", 1).bucket().number()), take);
+    like(&second).await;
+    work(&second, &database).await;
+
+    assert_eq!(work(&first, &database).await.rejected_rows, 1);
+    assert_eq!(
+        first.wait_until_written(Instant::now() + SECOND).await,
+        Err(WaitError::DeadLetters(1))
+    );
+    let error = cluster.errors();
+    assert!(error.starts_with("possibly written") && error.contains("same queue name"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn operations_that_an_old_snapshot_brings_back_are_counted() {
+    let (cluster, writes) = queue();
+    let database = database();
+    like(&writes).await;
+    like(&writes).await;
+    let snapshot = cluster.snapshot();
+    assert_eq!(work(&writes, &database).await.possibly_repeated_operations, 0);
+    cluster.restore(&snapshot);
+    assert_eq!(work(&writes, &database).await.possibly_repeated_operations, 2);
+    assert!(cluster.errors().contains("written twice"), "{}", cluster.errors());
+
+    cluster.lose_buckets();
+    like(&writes).await;
+    assert_eq!(work(&writes, &database).await.possibly_repeated_operations, 0, "it is new");
+}
+
+#[tokio::test(start_paused = true)]
+async fn loads_work_again_after_the_database_has_lost_batches() {
+    for may_query in [true, false] {
+        let (cluster, writes) = queue();
+        let database = database();
+        let mut of_worker = cluster.for_process();
+        of_worker.may_query = may_query;
+        let of_worker = Writes::builder(of_worker).build();
+        let worker = Worker::builder(&of_worker, database.clone()).table("posts").start();
+        like(&writes).await;
+        sleep(30 * SECOND).await;
+        assert_eq!(worker.report().outdated_receipts, 0);
+
+        database.lose_receipts();
+        let post = row("posts", 1);
+        let read =
+            |bucket: String| std::future::ready(Ok::<_, String>(database.read(&post, &bucket)));
+        writes.load(&post, read).await.expect_err("it could be a lagging replica");
+        sleep(11 * SECOND).await;
+        writes.load(&post, read).await.expect("the receipt was raised");
+        assert_eq!((worker.report().outdated_receipts, worker.report().failures), (1, 0));
+        assert!(cluster.errors().contains("has lost batches"), "{}", cluster.errors());
+    }
+}
+
+#[tokio::test]
+async fn the_next_batch_does_not_hide_lost_ones() {
+    let schema =
+        "CREATE TABLE posts (id bigint PRIMARY KEY, likes bigint); INSERT INTO posts VALUES (1, 0)";
+    for app in Application::both(schema).await {
+        let worker = app.worker(&app.sink, &["posts"]).start();
+        like(&app.writes).await;
+        app.wait_until(|| app.cluster.pending_rows() == 0).await;
+        app.run("UPDATE scatterhoard_batches SET number = number - 1").await;
+        like(&app.writes).await;
+        assert_eq!(app.finish(worker).await.outdated_receipts, 1);
+        assert_eq!(app.select("likes", "posts").await, "2");
+
+        app.run("DELETE FROM scatterhoard_batches").await;
+        let worker = app.worker(&app.sink, &["posts"]).start();
+        app.wait_until(|| worker.report().outdated_receipts == 1).await;
+        app.finish(worker).await;
+        app.sink
+            .load_with_pending(&app.writes, &row("posts", 1))
+            .await
+            .expect("raised at the start");
+    }
+}
