@@ -8,6 +8,12 @@ export default defineConfig(
   js.configs.recommended,
   { languageOptions: { globals: globals.node, parserOptions: { ecmaFeatures: { jsx: true } } } },
   {
+    ignores: ["test/support/properties.js"],
+    rules: {
+      "no-restricted-imports": ["error", { name: "fast-check", message: "support/properties.js sets the seed." }],
+    },
+  },
+  {
     files: ["src/**/*.ts"],
     extends: [typescript.configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import * as fc from "fast-check";
+import * as fc from "./support/properties.js";
 import { Malformed, ReplyReader } from "../dist/esm/connection/resp.js";
 
 const { reply } = fc.letrec((tie) => ({

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import vm from "node:vm";
-import * as fc from "fast-check";
+import * as fc from "./support/properties.js";
 import { decode, encode, stamped } from "../dist/esm/values/format.js";
 import { copyOf } from "../dist/esm/values/template.js";
 import { Money, TYPES, anyValue, show } from "./support/values.js";

@@ -1,6 +1,6 @@
 /** Values for the tests. */
 import { inspect } from "node:util";
-import * as fc from "fast-check";
+import * as fc from "./properties.js";
 
 export const anyValue = fc.anything({
   maxDepth: 3,
