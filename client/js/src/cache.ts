@@ -81,7 +81,11 @@ export class Cache<Value = unknown> {
       const missing = names.map((name) => keysByName.get(name)!);
       const loaded = await loader(missing, { signal });
       if (!types.isMap(loaded)) throw new TypeError("the loader of a batch must return a Map from keys to values");
-      return this.#byName(loaded);
+      const values = this.#byName(loaded);
+      if (names.some((name) => !values.has(name)) && [...values.keys()].some((name) => !keysByName.has(name))) {
+        this.#levels.log.warnOnce("a loader returned keys that were not requested; missing ones count as not found");
+      }
+      return values;
     };
     const request = { loader: loadMany, lifetime, signal: options?.signal, isBatch: true };
     return this.#readMany(named, (names) => this.#load(names, request));

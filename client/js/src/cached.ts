@@ -53,6 +53,7 @@ export function cacheFunction<Args extends unknown[], Result, This>(
   }
 
   async function cached(this: This, ...args: Args): Promise<Awaited<Result>> {
+    trimUndefined(args);
     const self = (select ? this : undefined) as This;
     const { key, packed } = identify(self, args);
     // The function runs after a lookup. By then, the caller may have changed the objects that the key was made of.
@@ -62,11 +63,17 @@ export function cacheFunction<Args extends unknown[], Result, This>(
   }
 
   async function invalidate(this: unknown, ...args: Args): Promise<boolean> {
+    trimUndefined(args);
     // In `shop.price.invalidate()`, `this` is not the shop. A `key` that needs the shop must fail, not miss the entry.
     return backend.delete(identify((this === cached ? undefined : this) as This, args).key);
   }
 
   return Object.assign(cached, { invalidate });
+}
+
+/** Makes `f(1, undefined)` the same call as `f(1)`, also for the function. */
+function trimUndefined(args: unknown[]): void {
+  while (args.length > 0 && args.at(-1) === undefined) args.pop();
 }
 
 interface CallKey {

@@ -1,7 +1,7 @@
 /** Warnings about problems that no call reports. */
 import { inspect, types } from "node:util";
 
-/** Bounds the memory and the output of `warnOnce`. */
+/** Bounds the memory of `warnOnce`, which then forgets the oldest message. */
 const MESSAGES_COUNT_MAX = 256;
 
 export class Log {
@@ -19,8 +19,9 @@ export class Log {
   }
 
   warnOnce(message: string): void {
-    if (this.reported.has(message) || this.reported.size >= MESSAGES_COUNT_MAX) return;
+    if (this.reported.has(message)) return;
     this.reported.add(message);
+    if (this.reported.size > MESSAGES_COUNT_MAX) this.reported.delete(this.reported.values().next().value!);
     this.warn(message);
   }
 }

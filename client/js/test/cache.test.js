@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { after, describe, test } from "node:test";
-import * as fc from "fast-check";
+import * as fc from "./support/properties.js";
 import { Cache } from "scatterhoard";
 import { NEAR, never, open } from "./support/caches.js";
 import { Node, until } from "./support/servers.js";
@@ -16,7 +16,8 @@ for (const url of [node.url, `${node.url}/1`, "memory://"]) {
     test("a cached function behaves like the plain one under any calls and invalidations", async () => {
       const action = fc.constantFrom("call", "call", "call", "invalidate", "tag", "clear");
       const steps = fc.array(fc.tuple(action, fc.nat(2)), { minLength: 10 });
-      const argumentLists = fc.array(fc.array(anyValue, { maxLength: 2 }), { minLength: 3, maxLength: 3 });
+      const argumentList = fc.array(anyValue, { maxLength: 2 }).filter((it) => !it.length || it.at(-1) !== undefined);
+      const argumentLists = fc.array(argumentList, { minLength: 3, maxLength: 3 });
       const property = fc.asyncProperty(argumentLists, steps, async (lists, steps) => {
         const cache = open(url, NEAR);
         const versions = new Map();
@@ -125,7 +126,38 @@ test("arguments that differ in type or order have their own results", async () =
     "\ud800",
     "\ud801",
   ];
-  for (const args of [[], [1, 1], ...values.map((it) => [it])]) assert.equal(await cached(...args), show(args));
+  for (const args of [[], [1, 1], ...values.map((it) => [it, 0])]) assert.equal(await cached(...args), show(args));
+});
+
+test("undefined at the end of the arguments is the same as no argument", async () => {
+  const cache = open("memory://");
+  for (const [name, options] of Object.entries({ all: {}, selected: { key: (...args) => args } })) {
+    const count = cache.cached(name, (...args) => args.length, options);
+    for (const first of [1, { id: 1 }]) {
+      assert.equal(await count(first, undefined, undefined), 1);
+      assert.equal(await count.invalidate(first), true);
+      assert.equal(await count(first), 1);
+      assert.equal(await count.invalidate(first, undefined), true);
+    }
+  }
+});
+
+test("a batch that returns a key in another spelling causes a warning", async () => {
+  const cache = open("memory://");
+  await cache.getOrLoadMany([1, 2], () => new Map([[1, 1]]));
+  await cache.getOrLoadMany([3], () => new Map().set(3, 3).set(4, 4));
+  assert.deepEqual(cache.warnings, []);
+  await cache.getOrLoadMany(["Ada"], () => new Map([["ada", 1]]));
+  assert.match(cache.warnings.join(), /not requested/);
+});
+
+test("a new warning is reported after any number of others", async () => {
+  const cache = open("memory://");
+  for (let id = 0; id < 300; id++) {
+    const value = Object.create({ constructor: { name: `Class${id}` } });
+    for (const key of [1, 2]) await cache.getOrLoad(key, () => value);
+  }
+  assert.equal(cache.warnings.length, 300);
 });
 
 test("a change of an argument after the call does not reach the function", async () => {
