@@ -4,6 +4,7 @@
 //! |---|---|
 //! | a command | a read, or an entry with the step of a write |
 //! | `checked COMMAND` | a write to a range of names, as a leader logs it from cluster version 2 on |
+//! | `budgeted COMMAND` | a request to a bucket of 4,000 bytes, as a leader logs it from cluster version 5 on |
 //! | `derived COMMAND` | the result of a write replaces its destination in another slot, in an entry of version 2 |
 //! | `repeat COUNT INPUT` | one entry with these steps many times; `####` in them becomes `0000`, `0001`, … |
 //! | `entry DESCRIPTION` | the recorded entry, for steps that no single command produces |
@@ -29,7 +30,7 @@ use scatterhoard_resp::Args;
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     EntryVersion, LeaseToken, LogEntry, LoggedStep, RecordedReply, Reply, RequestId,
-    SnapshotInstall, Store, UnixMillis,
+    SnapshotInstall, Store, UnixMillis, Write,
 };
 
 use self::digest::{Keys, digest, read, summary};
@@ -119,7 +120,8 @@ impl Replicas {
 
     fn execute(&mut self, block: &mut Block, words: &[&str], count: u64) {
         let (is_checked, is_derived) = (words[0] == "checked", words[0] == "derived");
-        let words = &words[usize::from(is_checked || is_derived)..];
+        let is_budgeted = words[0] == "budgeted";
+        let words = &words[usize::from(is_checked || is_derived || is_budgeted)..];
         let arguments: Vec<_> = words.iter().map(|word| argument(word)).collect();
         let entry = match words {
             ["entry", ..] => block.bytes("entry"),
@@ -128,6 +130,11 @@ impl Replicas {
                 let write = match parse(Args::from(&arguments), self.now) {
                     Ok(Command::Write(write)) if is_checked => {
                         write.with_checked_bounds().expect("it has a range of names")
+                    }
+                    Ok(Command::Write(Write::UpdatePending { bucket, request, .. }))
+                        if is_budgeted =>
+                    {
+                        Write::UpdatePendingV5 { bucket, request, bytes_max: 4000 }
                     }
                     Ok(Command::Write(write)) => write.with_nonce(|| self.index),
                     Ok(Command::Lease(lease)) => lease.write(TOKEN).expect("it takes a lease"),
