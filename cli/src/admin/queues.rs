@@ -8,7 +8,7 @@ use anyhow::{Context, bail, ensure};
 use scatterhoard_api::Queue;
 use scatterhoard_pending::{
     Answer, Change, ColumnChange, Columns, DeadLetter, DeadLetterId, DeadLetterSelection, Factors,
-    Json, Query, Reply, Request, Row, Value as Cell,
+    Json, POSSIBLY_WRITTEN, Query, Reply, Request, Row, Value as Cell,
 };
 use scatterhoard_resp::Value;
 
@@ -117,7 +117,14 @@ fn find_dead_letters(databases: &mut Databases, args: &QueueArgs) -> anyhow::Res
                 break;
             }
             let letters = dead_letters(databases, database, &bucket);
-            for letter in letters.with_context(|| format!("database {database}"))? {
+            let letters = letters.with_context(|| format!("database {database}"))?;
+            let has_marks = letters.iter().any(DeadLetter::is_possibly_written)
+                || sum.last_error.as_ref().is_some_and(|it| it.starts_with(POSSIBLY_WRITTEN));
+            for mut letter in letters {
+                // Before cluster version 5, a full bucket stores no part of an error.
+                if has_marks && letter.error.is_empty() {
+                    POSSIBLY_WRITTEN.clone_into(&mut letter.error);
+                }
                 let name = DeadLetterName { bucket: number, id: letter.id.0 };
                 found.push(Found { database, name, letter });
             }
@@ -189,6 +196,8 @@ fn change(
         "an id exists in several databases: add --database"
     );
     let is_named = |it: &&Found| args.ids.is_empty() || args.ids.contains(&it.name);
+    // Where one letter is not allowed, further ones may arrive.
+    let takes_all = args.ids.is_empty() && found.iter().all(|it| is_allowed(&it.letter));
     let (mut done_sum, mut failed_sum) = (0, 0);
     for letters in found.chunk_by(|a, b| a.database == b.database && a.name.bucket == b.name.bucket)
     {
@@ -197,7 +206,7 @@ fn change(
         let selected = letters.iter().rev().filter(is_named).filter(|it| is_allowed(&it.letter));
         let mut selections: Vec<_> =
             selected.map(|it| DeadLetterSelection::One(it.letter.id)).collect();
-        if args.ids.is_empty() && selections.len() == letters.len() {
+        if takes_all {
             selections = vec![DeadLetterSelection::All];
         }
         for selection in selections {
