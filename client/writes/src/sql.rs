@@ -12,6 +12,7 @@ use sqlx::migrate::{MigrateError, Migrator};
 
 use crate::{BatchCounts, Reason, SinkError, TransactionalSink, Writes};
 
+mod batches;
 mod bulk;
 mod catalog;
 mod database;

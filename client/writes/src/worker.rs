@@ -329,7 +329,7 @@ async fn work<S: TransactionalSink>(
     let mut is_next_new = false;
     while !stop.is_cancelled() {
         let (is_flushing, next) = {
-            let permits = if worker.is_failing() { &shared.retry_permits } else { &shared.permits };
+            let permits = if worker.has_failed { &shared.retry_permits } else { &shared.permits };
             let _permit = permits.acquire().await;
             let is_flushing = flush.is_cancelled();
             worker.is_ending = is_flushing || stop.is_cancelled();

@@ -8,9 +8,9 @@ use futures_util::future::BoxFuture;
 use scatterhoard_client::Cluster;
 use scatterhoard_metrics::Series;
 use scatterhoard_pending::{
-    Answer, BatchNumber, BucketNumber, Change, Changes, ColumnOperation, CombineError, Identifier,
-    InvalidIdentifier, InvalidJson, InvalidRow, Json, Operation, OperationV2, PendingRow, Query,
-    Row, RowContent, Value,
+    Answer, BatchNumber, BucketNumber, Change, Changes, ColumnChange, ColumnOperation,
+    CombineError, Identifier, InvalidIdentifier, InvalidJson, InvalidRow, Json, Operation,
+    OperationV2, PendingRow, Query, Row, RowContent, Value,
 };
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -82,7 +82,7 @@ struct Shared {
 /// A row with its pending operations.
 pub(crate) struct Loaded {
     pub(crate) content: Option<RowContent>,
-    /// True if one of them puts or deletes the row. The database may still reject that.
+    /// True if the database may still reject them.
     #[cfg_attr(not(any(feature = "postgres", feature = "sqlite")), expect(dead_code))]
     pub(crate) is_provisional: bool,
 }
@@ -380,7 +380,7 @@ impl Writes {
         Ok(self.load_with_defaults(row, load, no_defaults).await?.content)
     }
 
-    /// As [`Self::load`]. `defaults` is awaited only if a pending operation may create the row.
+    /// As [`Self::load`]. `defaults` is awaited only for a provisional row.
     pub(crate) async fn load_with_defaults<E, F>(
         &self,
         row: &Row<'_>,
@@ -401,7 +401,7 @@ impl Writes {
             }
             let is_provisional = [&pending.frozen_changes, &pending.newer_changes]
                 .iter()
-                .any(|it| it.iter().any(|(change, _)| !matches!(change, Change::Update(_))));
+                .any(|it| it.iter().any(|(change, _)| !only_increases(change)));
             let defaults = if is_provisional { defaults.await? } else { RowContent::new() };
             let content = pending.combine_with_defaults(content, written, &defaults)?;
             return Ok(Loaded { content, is_provisional });
@@ -513,6 +513,11 @@ impl Writes {
                 pending.frozen_changes.is_empty() && pending.newer_changes.is_empty()
             })
     }
+}
+
+/// Databases rarely reject such a change, and the most read rows always have one pending.
+fn only_increases(change: &Change) -> bool {
+    matches!(change, Change::Update(columns) if columns.iter().all(|(_, it)| matches!(it, ColumnChange::Add(1..))))
 }
 
 async fn write_directly(

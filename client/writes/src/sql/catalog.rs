@@ -147,7 +147,7 @@ pub(super) enum ColumnDefault {
     Null,
     /// An expression with the same value for each row.
     Constant(String),
-    /// Another expression, such as `now()`.
+    /// Another expression, such as `now()`. Or it is unknown, because of a view or trigger.
     Computed,
     Sequence,
     /// The column is computed from others, and cannot be set.

@@ -7,12 +7,12 @@ use sqlx::pool::{PoolConnection, PoolOptions};
 use sqlx::{ConnectOptions as _, Pool};
 use tokio::time::timeout;
 
+use super::batches::Batches;
 use super::catalog::Catalog;
 use super::dialect::{Dialect, Options};
 use super::rejected::RejectedBy;
 use super::session::Session;
 use super::statement_error::{StatementError, message};
-use super::transactions::Batches;
 use crate::{Reason, RejectedRow, SinkError, SqlOptions};
 
 /// Time to get a connection. After it, a worker leaves the batch to others.

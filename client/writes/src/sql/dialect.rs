@@ -38,8 +38,8 @@ pub(super) trait Dialect: Database {
     const BEGIN_READ: &'static str;
     /// Makes a transaction give up a lock before the database looks for a deadlock. Empty, or it starts with a semicolon.
     const WAIT_BRIEFLY: &'static str = "";
-    /// Ends [`Self::WAIT_BRIEFLY`].
-    const WAIT_LONG: &'static str = "";
+    /// The same, just before that time.
+    const WAIT_LONGER: &'static str = "";
     /// Added to a `SELECT` whose rows will be written.
     const FOR_UPDATE: &'static str;
     /// True for a server, whose connections can hang. An embedded database may exist only in its connection.

@@ -1,9 +1,9 @@
 //! Waits for the locks of the application without holding locks that it needs.
 //!
 //! A batch first waits only briefly for any lock, so it gives up before PostgreSQL finds a deadlock and aborts the
-//! application. Its second attempt waits for the tables, and then for the rows that are in use, in the order of their keys.
-//! Only then it locks the others. Rejected: sorted locks for each batch, which cost a statement, and hold the first rows
-//! during the whole wait for a later one.
+//! application. Its second attempt waits for the tables, and for each row that is in use, while it holds no other row. Only
+//! then it locks all rows, in the order of their keys. Rejected: sorted locks for each batch, which cost a statement, and hold
+//! the first rows during the whole wait for a later one.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -18,8 +18,12 @@ const SAVEPOINT: &str = "SAVEPOINT scatterhoard_locks";
 const ROLLBACK: &str = "ROLLBACK TO SAVEPOINT scatterhoard_locks";
 
 impl<D: Dialect> Session<'_, D> {
-    /// Locks the rows of a batch. Afterwards, the transaction waits only briefly for other locks.
-    pub(super) async fn lock_rows(&mut self, writes: &[Write<'_>]) -> Result<(), StatementError> {
+    /// Locks the rows of a batch. `wait`: the setting for the waits during which it holds some.
+    pub(super) async fn lock_rows(
+        &mut self,
+        writes: &[Write<'_>],
+        wait: &str,
+    ) -> Result<(), StatementError> {
         let mut groups = Vec::new();
         for rows in by_table_and_key(writes).into_values() {
             let table = self.table(rows[0].table()).await?;
@@ -35,10 +39,11 @@ impl<D: Dialect> Session<'_, D> {
         for (table, rows, used) in &groups {
             for &position in used {
                 let row = rows[position];
+                self.execute_text(ROLLBACK).await?;
                 self.select(table, row, &[], D::FOR_UPDATE).await.map_err(|it| it.at_row(row))?;
             }
         }
-        self.execute_text(D::WAIT_BRIEFLY).await?;
+        self.execute_text(wait).await?;
         for (table, rows, _) in &groups {
             self.sorted_positions(table, rows, D::FOR_UPDATE).await?;
         }

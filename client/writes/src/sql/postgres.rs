@@ -58,9 +58,9 @@ impl Dialect for Postgres {
         set_formats!()
     );
     const BEGIN_READ: &'static str = concat!("BEGIN READ ONLY; ", set_formats!());
-    // A fifth of the default of `deadlock_timeout`.
+    // The default of `deadlock_timeout` is 1 s.
     const WAIT_BRIEFLY: &'static str = "; SET LOCAL lock_timeout = '200ms'";
-    const WAIT_LONG: &'static str = "; SET LOCAL lock_timeout = '5s'";
+    const WAIT_LONGER: &'static str = "; SET LOCAL lock_timeout = '700ms'";
     const FOR_UPDATE: &'static str = " FOR NO KEY UPDATE OF target";
     const IS_REMOTE: bool = true;
     const RETURNS_INPUT: bool = true;

@@ -75,31 +75,32 @@ impl<D: Dialect> Session<'_, D> {
         change: &Change,
     ) -> Result<(), StatementError> {
         let is_deletion = *change == Change::Delete;
-        let (can_skip, lock) = match is_deletion {
-            true => (table.can_skip_deletions && table.has_row_security, ""),
-            // With the lock, the policies for updates apply.
-            false => (table.has_triggers, if table.has_row_security { D::FOR_UPDATE } else { "" }),
-        };
-        if can_skip && self.select(table, row, &[], lock).await?.is_some() {
-            // A trigger has decided so, as it would for any statement.
-            return Ok(());
-        }
-        if table.has_row_security && self.select(table, row, &[], "").await?.is_some() {
-            return Err(StatementError::Rejected(format!(
-                "row-level security of table {} does not allow the change",
-                table.name
-            )));
+        let can_skip = if is_deletion { table.can_skip_deletions } else { table.can_skip_updates };
+        let exists = (table.has_row_security || table.has_triggers)
+            && self.select(table, row, &[], "").await?.is_some();
+        // With the lock, the policies for updates apply. No statement shows those for deletions.
+        let is_refused = exists
+            && table.has_row_security
+            && (!can_skip
+                || (!is_deletion && self.select(table, row, &[], D::FOR_UPDATE).await?.is_none()));
+        if is_refused {
+            let error =
+                format!("row-level security of table {} does not allow the change", table.name);
+            return Err(StatementError::Rejected(error));
         }
         self.counts.missing_rows += u64::from(!is_deletion);
-        self.counts.possibly_hidden_rows += u64::from(table.has_row_security);
-        let is_notable = table.has_row_security || (!is_deletion && self.origin == Origin::Queue);
-        if is_notable && self.catalog.warnings.is_due(&["missing", row.table()]) {
-            let hidden =
-                if table.has_row_security { ", or row-level security hides it" } else { "" };
-            warn!(
-                table = row.table(),
-                "an operation had no effect: its row does not exist{hidden}"
-            );
+        self.counts.possibly_hidden_rows +=
+            u64::from(table.has_row_security && (is_deletion || !exists));
+        let cause = match (exists, table.has_row_security) {
+            // SQLite does not count the changes of a view.
+            (true, _) if !D::IS_REMOTE => return Ok(()),
+            (true, _) => "a trigger, a rule or row-level security has skipped it",
+            (false, true) => "its row does not exist, or row-level security hides it",
+            (false, false) if is_deletion || self.origin != Origin::Queue => return Ok(()),
+            (false, false) => "its row does not exist",
+        };
+        if self.catalog.warnings.is_due(&[cause, row.table()]) {
+            warn!(table = row.table(), "an operation changed no row: {cause}");
         }
         Ok(())
     }

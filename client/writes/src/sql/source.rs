@@ -66,12 +66,12 @@ const PROVISIONAL_TTL: Duration = Duration::from_secs(1);
 /// Columns without a field are ignored when rows are read, and get their defaults in new rows. Generated columns are
 /// never written.
 ///
-/// Storing a loaded value changes only the columns whose fields have changed. If a field may hold only a part of its column,
-/// such as a struct of a document, the store reads the row first.
+/// A store writes all fields, and so overwrites the changes of others since the load. Apart from that, an unchanged field leaves
+/// its column as it is: if it may hold only a part of it, such as a struct of a document, the store reads the row first.
 ///
 /// With [`with_pending`](Self::with_pending) or [`write_behind`](Self::write_behind), a loaded row includes its pending
-/// operations. A row that they put or delete is cached for one second, because the database may reject them. A new one has
-/// the constant defaults of its table, but none like `now()`: set such columns, or declare them [`read_only`](Self::read_only).
+/// operations. Unless they only increase counters, it is cached for one second, because the database may reject them.
+/// A new row has the constant defaults of its table, but none like `now()`: set such columns, or declare them [`read_only`](Self::read_only).
 ///
 /// Clones are cheap.
 pub struct SqlSource<K> {

@@ -1,13 +1,11 @@
 //! Transactions with receipts.
 
-use std::collections::HashMap;
 use std::ops::Range;
 
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use scatterhoard_pending::{Batch, BatchNumber, Changes, Row, Value, WorkerToken};
-use tokio::sync::Semaphore;
 
+use super::batches::Locking;
 use super::database::{Database, Failure};
 use super::dialect::Dialect;
 use super::rejected::RejectedBy;
@@ -15,46 +13,8 @@ use super::render::Template;
 use super::session::{Origin, Session, TableRow, Write};
 use crate::{BatchCounts, RejectedRow, SinkError};
 
-/// Batches that wait for locks at the same time. Others fail and are repeated, so that workers and connections remain for
-/// other tables.
-const WAITING_BATCHES_MAX: usize = 2;
-
-/// After so many second attempts, one waits long also for the locks of statements, triggers and foreign keys, while it holds
-/// its rows. Otherwise a lock that is never free would stop the bucket.
-const ATTEMPTS_PER_LONG_WAIT: u32 = 8;
-
 /// Runs when the rows of a transaction are known to be valid, before its commit.
 pub(super) type BeforeCommit<'a> = BoxFuture<'a, Result<(), SinkError>>;
-
-/// State that the batches of a sink share.
-#[derive(Debug)]
-pub(super) struct Batches {
-    buckets: Mutex<HashMap<String, BucketState>>,
-    waiting: Semaphore,
-}
-
-#[derive(Clone, Copy, Debug, Default)]
-struct BucketState {
-    /// The number that the receipt had last.
-    written: BatchNumber,
-    /// Attempts that have waited for locks since the last commit.
-    waits_count: u32,
-}
-
-impl Default for Batches {
-    fn default() -> Self {
-        Self { buckets: Mutex::default(), waiting: Semaphore::new(WAITING_BATCHES_MAX) }
-    }
-}
-
-impl Batches {
-    fn update(&self, bucket: &str, change: impl FnOnce(&mut BucketState)) -> BucketState {
-        let mut buckets = self.buckets.lock();
-        let state = buckets.entry(bucket.to_owned()).or_default();
-        change(state);
-        *state
-    }
-}
 
 /// The content of a transaction.
 #[derive(Clone, Copy)]
@@ -63,16 +23,6 @@ struct Work<'a> {
     receipt: Option<&'a Template>,
     writes: &'a [Write<'a>],
     locking: Locking,
-}
-
-/// See [`super::locks`].
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Locking {
-    /// Not a batch: it waits like any transaction of the application.
-    Plain,
-    Brief,
-    Sorted,
-    SortedThenLong,
 }
 
 impl<D: Dialect> Database<D> {
@@ -109,7 +59,7 @@ impl<D: Dialect> Database<D> {
         let insert = self.own(INSERT, [name.clone()]);
         let update = self.own(UPDATE, [token.clone(), name, token]);
         let written = BatchNumber(self.create_and_read(&insert, &update).await?);
-        self.batches.update(bucket, |state| state.written = written);
+        self.batches.record_receipt(bucket, written);
         Ok(written)
     }
 
@@ -154,25 +104,21 @@ impl<D: Dialect> Database<D> {
         // With a lower number than before, the database has lost batches. The worker reports that when it fences again.
         const UPDATE: &str = "UPDATE scatterhoard_batches SET number = ? \
                               WHERE bucket = ? AND token = ? AND number < ? AND number >= ?";
-        let last = number(self.batches.buckets.lock().get(bucket).map_or(0, |it| it.written.0))?;
+        let last = number(self.batches.receipt(bucket).0)?;
         let (number, token) = (number(batch.number.0)?, number(batch.token.0)?);
         let receipt = self.own(UPDATE, [number.clone(), bucket.into(), token, number, last]);
         let writes: Vec<_> =
             batch.rows.iter().map(|row| Write::Changes(&row.row, &row.changes)).collect();
-        let work = Work { receipt: Some(&receipt), writes: &writes, locking: Locking::Brief };
+        let mut work = Work { receipt: Some(&receipt), writes: &writes, locking: Locking::Brief };
         let mut result = self.transact(work, None).await;
         if let Err(Failure::Timeout(_)) = result
-            && let Ok(_permit) = self.batches.waiting.try_acquire()
+            && let Some((locking, _permit)) = self.batches.second_attempt(bucket)
         {
-            let state =
-                self.batches.update(bucket, |it| it.waits_count = it.waits_count.wrapping_add(1));
-            let is_long = state.waits_count.is_multiple_of(ATTEMPTS_PER_LONG_WAIT);
-            let locking = if is_long { Locking::SortedThenLong } else { Locking::Sorted };
-            result = self.transact(Work { locking, ..work }, None).await;
+            work.locking = locking;
+            result = self.transact(work, None).await;
         }
         let counts = result?;
-        self.batches
-            .update(bucket, |it| *it = BucketState { written: batch.number, waits_count: 0 });
+        self.batches.record_commit(bucket, batch.number, work.locking);
         Ok(counts)
     }
 
@@ -289,11 +235,10 @@ impl<D: Dialect> Database<D> {
         if work.locking != Locking::Plain {
             session.origin = Origin::Queue;
         }
-        if let Locking::Sorted | Locking::SortedThenLong = work.locking {
-            session.lock_rows(work.writes).await?;
-        }
-        if work.locking == Locking::SortedThenLong {
-            session.execute_text(D::WAIT_LONG).await?;
+        match work.locking {
+            Locking::Sorted => session.lock_rows(work.writes, D::WAIT_LONGER).await?,
+            Locking::SortedThenLong => session.lock_rows(work.writes, "").await?,
+            Locking::Plain | Locking::Brief => {}
         }
         Ok(session)
     }

@@ -51,6 +51,8 @@ pub(super) struct BucketWorker<S> {
     /// The last error; the next request reports it.
     error: Option<BucketError>,
     failed_count: u32,
+    /// True from an error until this worker finishes a step with the lease. Another worker may fail meanwhile, too.
+    pub(super) has_failed: bool,
     /// Multiplies the timeout. Doubles after each timeout, while the batch is the same.
     timeout_factor: u32,
     /// The last batch that this worker tried to write.
@@ -125,6 +127,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             lease: None,
             error: None,
             failed_count: 0,
+            has_failed: false,
             timeout_factor: 1,
             last_batch: None,
             needs_version_2: false,
@@ -133,10 +136,6 @@ impl<S: TransactionalSink> BucketWorker<S> {
             checked_at: None,
             is_ending: false,
         }
-    }
-
-    pub(super) fn is_failing(&self) -> bool {
-        self.failed_count > 0
     }
 
     /// Writes the next batch, if there is one.
@@ -148,11 +147,13 @@ impl<S: TransactionalSink> BucketWorker<S> {
                     info!(bucket = self.bucket, "all batches are written again");
                 }
                 self.failed_count = 0;
+                self.has_failed &= next == Next::Busy;
                 return next;
             }
             Err(error) => error,
         };
         self.failed_count = self.failed_count.saturating_add(1);
+        self.has_failed = true;
         // Not for each bucket: usually, all of them fail together.
         if self.failed_count == 1 && self.shared.failing_count.fetch_add(1, Relaxed) == 0 {
             warn!(bucket = self.bucket, %error, "a batch was not written; it will be repeated");

@@ -49,7 +49,9 @@ async fn a_batch_that_waits_for_a_row_holds_no_other_one() {
     let app = Application::postgres(SCHEMA).await;
     like_in_one_batch(&app, [3, 1, 2]).await;
     let mut other = transaction(&app, "UPDATE posts SET likes = 10 WHERE id = 2").await;
+    let mut earlier = transaction(&app, "SELECT FROM posts WHERE id = 1 FOR UPDATE").await;
     let worker = app.worker(&app.sink, &["posts"]).start();
+    earlier.execute("SELECT pg_sleep(0.8); COMMIT").await.unwrap();
     // After the worker's own check for a deadlock, the application would be the victim.
     let waiting = "pg_stat_activity WHERE wait_event_type = 'Lock' AND query_start < now() - interval '1.2 s'";
     while app.select("count(*)", waiting).await == "0" {
@@ -74,5 +76,21 @@ async fn a_row_that_times_out_waits_and_is_named() {
     assert!(!app.cluster.errors().contains("at line"), "{}", app.cluster.errors());
     app.run("ALTER TABLE posts DROP CONSTRAINT slow").await;
     assert_eq!(app.finish(worker).await.rejected_rows, 0);
+    assert_eq!(app.select("sum(likes)", "posts").await, "3");
+}
+
+#[tokio::test]
+async fn a_batch_is_written_although_its_rows_are_never_free() {
+    let app = Application::postgres(SCHEMA).await;
+    like_in_one_batch(&app, [1, 2, 3]).await;
+    let hold = async |id: i64| loop {
+        app.run(&format!("SELECT FROM posts WHERE id = {id} FOR UPDATE; SELECT pg_sleep(0.5)"))
+            .await;
+    };
+    tokio::select! {
+        biased;
+        _ = futures_util::future::join_all([1, 1, 1, 2, 2, 2].map(hold)) => unreachable!(),
+        _ = async { app.run("SELECT pg_sleep(0.3)").await; app.write_all(&["posts"]).await } => {}
+    }
     assert_eq!(app.select("sum(likes)", "posts").await, "3");
 }

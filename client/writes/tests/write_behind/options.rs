@@ -14,6 +14,7 @@ async fn rows_that_a_policy_hides_are_reported_or_wait() {
     let app = Application::postgres(
         "CREATE TABLE posts (id bigint PRIMARY KEY, likes bigint); INSERT INTO posts SELECT generate_series(1, 6), 0; \
          CREATE ROLE worker; GRANT ALL ON ALL TABLES IN SCHEMA public TO worker; \
+         REVOKE SELECT ON pg_proc FROM PUBLIC; \
          ALTER TABLE posts ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON posts USING (id <= 2); \
          CREATE POLICY shown ON posts FOR SELECT USING (id <= 4)",
     )

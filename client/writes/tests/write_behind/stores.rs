@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_client::cache::{AfterStore, Cache, DataSource as _};
-use scatterhoard_writes::SqlSource;
+use scatterhoard_writes::{List, SqlSource};
 use serde::{Deserialize, Serialize};
 
 use crate::application::{Application, row};
@@ -97,4 +97,25 @@ async fn a_rejected_value_leaves_the_cache() {
     app.run("UPDATE users SET name = 'eve' WHERE id = 1").await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
     assert_eq!([name(1).await, name(2).await], ["ada", "bob"], "other rows stay cached");
+}
+
+#[tokio::test]
+async fn a_list_that_was_stored_unchanged_accepts_further_elements() {
+    #[derive(Serialize, Deserialize)]
+    struct Lists {
+        token: Vec<i64>,
+        settings: Option<Vec<i64>>,
+    }
+    let app = Application::postgres(&format!(
+        "{USERS}; UPDATE users SET token = '[1, 2]', settings = 'null'"
+    ))
+    .await;
+    let source = users(&app).write_behind(&app.writes);
+    let lists: Lists = source.load(&1).await.unwrap().unwrap();
+    source.store(&1, &lists).await.unwrap();
+    for column in ["token", "settings"] {
+        app.writes.push(List::new("users", column).row("id", 1).with_group(0), 3).await.unwrap();
+    }
+    app.flush(&app.sink, "users").await;
+    assert_eq!(app.select("token || settings::text", "users WHERE id = 1").await, "[1,2,3][3]");
 }

@@ -40,16 +40,17 @@ async fn with_base_types(
 
 /// The columns of the table `$1`, each with the facts about the table.
 ///
-/// The bits of `tgtype`: 1 for each row, 2 before, 8 deletions, 16 updates. A default is constant if its tree has only immutable
-/// functions, and neither a keyword like `CURRENT_DATE` nor a cast like `'now'::text::date`.
-const COLUMNS: &str = "WITH triggers AS (SELECT tgtype FROM pg_trigger WHERE NOT tgisinternal AND tgrelid IN \
-    (SELECT $1::regclass UNION SELECT relid FROM pg_partition_tree($1::regclass))) \
+/// The bits of `tgtype`: 1 for each row, 2 before, 4 insertions, 8 deletions, 16 updates. A default is constant if its tree has
+/// no call, no keyword like `CURRENT_DATE`, and no cast like `'now'::text::date`. Rejected: `pg_proc`, which some databases hide,
+/// and `pg_partition_tree`, which waits for the lock of each partition.
+const COLUMNS: &str = "WITH RECURSIVE parts (id) AS (SELECT $1::regclass::oid \
+    UNION SELECT inhrelid FROM pg_inherits JOIN parts ON inhparent = id), \
+    triggers AS (SELECT tgtype FROM pg_trigger JOIN parts ON tgrelid = id WHERE NOT tgisinternal) \
     SELECT attname::text AS name, atttypid AS type, atttypmod AS modifier, \
     attidentity = 'a' AS is_identity, attidentity <> '' AS has_sequence, attgenerated <> '' AS is_generated, \
     CASE WHEN attgenerated = '' THEN pg_get_expr(tree, 0) END AS expression, \
-    tree::text !~ 'SQLVALUEFUNCTION|COERCEVIAIO' AND NOT EXISTS (SELECT FROM pg_proc WHERE provolatile <> 'i' \
-    AND oid = ANY (ARRAY(SELECT id[1]::oid FROM regexp_matches(tree::text, 'funcid ([0-9]+)', 'g') AS id)) \
-    AND prorettype <> 'money'::regtype) AS is_constant, scale(0::money::numeric) AS money_scale, \
+    relkind = 'v' OR EXISTS (SELECT FROM triggers WHERE tgtype & 7 = 7) AS has_hidden_defaults, \
+    tree::text !~ 'SQLVALUEFUNCTION|COERCEVIAIO|:funcformat [03]' AS is_constant, scale(0::money::numeric) AS money_scale, \
     EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisunique AND attnum = ANY (indkey) \
     AND (indpred IS NOT NULL OR NOT indimmediate)) AS has_special_index, \
     EXISTS (SELECT FROM pg_constraint WHERE confrelid = $1::regclass AND attnum = ANY (confkey) \
@@ -99,6 +100,7 @@ fn column_default(row: &PgRow) -> Result<ColumnDefault, sqlx::Error> {
     Ok(match row.try_get::<Option<&str>, _>("expression")? {
         _ if row.try_get("is_generated")? => ColumnDefault::Generated,
         _ if row.try_get("has_sequence")? => ColumnDefault::Sequence,
+        None if row.try_get("has_hidden_defaults")? => ColumnDefault::Computed,
         None => ColumnDefault::Null,
         Some(sql) if sql.starts_with("nextval(") => ColumnDefault::Sequence,
         Some(sql) if row.try_get("is_constant")? => {

@@ -1,4 +1,4 @@
-//! The columns that are written for a value. Storing a loaded value changes only the columns whose fields have changed.
+//! The columns that are written for a value. A column keeps its exact value if a load of it would return the stored field.
 //!
 //! A field may hold only a part of its column: an `f64` of a `numeric`, or a struct of a document. Then the current row is
 //! loaded, and each field that equals the loaded one is replaced by the value of its column. Rejected: leaving out these
@@ -248,6 +248,11 @@ impl Current {
                         && !column.is_array =>
                 {
                     *value = number.as_str().into();
+                }
+                // A queue merges later operations on lists and maps only with arrays, objects and `NULL`.
+                Some(Value::Json(json)) if is_unchanged && json.as_str() == "null" => return false,
+                Some(Value::Text(text)) if is_unchanged && matches!(value, Value::Json(_)) => {
+                    *value = Json::new(&*text).map_or(Value::Text(text), Value::Json);
                 }
                 Some(current) if is_unchanged => *value = current,
                 // The field is the text of a document.
