@@ -54,3 +54,9 @@ def near_hit(cache, read):
         return cache.stats().near_hits > hits and [value]
 
     return until(attempt)[0]
+
+
+def waiters_count(cache):
+    """Counts a caller once for each key whose load it waits for."""
+    cores = getattr(cache, "_cache", cache)._state().cores.values()
+    return sum(len(it.signals) for core in cores for it in core._flights.copy().values())

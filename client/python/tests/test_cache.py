@@ -5,9 +5,11 @@ import threading
 import time
 from collections import defaultdict
 from dataclasses import dataclass
+from decimal import Decimal
+from uuid import UUID
 
 import pytest
-from loads import HeldLoad, in_thread, near_hit, never
+from loads import HeldLoad, in_thread, near_hit, never, waiters_count
 from servers import PATIENCE, until
 
 from scatterhoard._loading import KEY_BYTES_MAX
@@ -242,8 +244,7 @@ def test_a_result_that_cannot_be_stored_is_returned_with_one_warning(connect, ca
     cache, user, together = connect(), User("Ada", []), threading.Barrier(2)
     held = HeldLoad(cache, 1, user)
     waiting = [in_thread(cache.get_or_load, 1, lambda: User("Bo", [together.wait(PATIENCE)])) for _ in range(2)]
-    cores = getattr(cache, "_cache", cache)._state().cores.values()
-    until(lambda: any(len(it.signals) == 2 for core in cores for it in core._flights.values()))
+    until(lambda: waiters_count(cache) == 2)
     assert held.finish() is user
     assert sorted(it.result(PATIENCE).roles for it in waiting) == [[0], [1]]
     assert connect().get_or_load(1, lambda: 1) == 1
@@ -343,3 +344,41 @@ def test_a_loader_that_always_asks_for_its_own_key_is_an_error(connect, monkeypa
     with pytest.raises(RecursionError, match="its own key"):
         load()
     assert cache.get_or_load(1, lambda: "value") == cache.get(1) == "value"
+
+
+def test_a_loader_may_spell_its_keys_differently(connect, caplog):
+    cache = connect()
+    spellings = {"1": 1, 2: "2", b"x": "x", str(UUID(int=1)): UUID(int=1), ("3", 4): (3, "4"), "5": Decimal(5)}
+    rows = {it: repr(it) for it in spellings.values()}
+    assert cache.get_or_load_many([*spellings, 6], lambda _: rows) == {key: rows[it] for key, it in spellings.items()}
+    assert cache.get_or_load_many([1, "1"], never) == cache.get_many(iter([1, "1"])) == {1: "1", "1": "1"}
+    assert not caplog.messages
+    assert cache.get_or_load_many(["07"], lambda _: {7: "row"}) == {}
+    assert "keys that were not requested" in caplog.text
+
+
+def test_by_default_a_missing_value_lives_no_longer_than_a_value(connect, relay):
+    def sent_seconds(write):
+        write()
+        return int(relay.requests.rpartition(b"PX\r\n")[2].split()[1]) / 1000
+
+    cache, explicit = connect(relay.url, ttl=9, jitter=0), connect(relay.url, ttl=9, not_found_ttl=70, jitter=0)
+    assert sent_seconds(lambda: cache.get_or_load(1, lambda: None)) == 9
+    assert sent_seconds(lambda: cache.get_or_load_many([2], lambda _: {}, ttl=20)) == 20
+    assert [sent_seconds(lambda it=it: cache.set(3, None, ttl=it)) for it in (1, 900, None)] == [1, 60, 60]
+    assert sent_seconds(lambda: explicit.set(4, None, ttl=1)) == 70
+
+
+def test_the_error_of_a_batch_reaches_only_callers_of_all_its_keys(connect):
+    def load(keys):
+        waiting.append(in_thread(cache.get_or_load, 1, lambda: "one"))
+        waiting.append(in_thread(cache.get_or_load_many, [2], lambda _: {2: "two"}))
+        waiting.append(in_thread(cache.get_or_load_many, keys, never))
+        until(lambda: waiters_count(cache) == 5)
+        raise ValueError("bad")
+
+    cache, waiting = connect(), []
+    with pytest.raises(ValueError) as failure:
+        cache.get_or_load_many([1, 2, "bad"], load)
+    assert [it.exception(PATIENCE) or it.result() for it in waiting] == ["one", {2: "two"}, failure.value]
+    assert cache.get_many([1, 2]) == {1: "one", 2: "two"}

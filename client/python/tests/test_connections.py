@@ -1,15 +1,16 @@
 """Shared connections, their probes, and their protocol."""
 
 import asyncio
+import os
 import time
 
 import pytest
 from conftest import PATIENT
 from freezegun import freeze_time
 from loads import near_hit
-from servers import PATIENCE, PORT, until
+from servers import PATIENCE, PORT, Node, until
 
-from scatterhoard import AsyncCache, Cache, NotDone, WrongServer
+from scatterhoard import AsyncCache, Cache, NotDone, Refused, WrongServer
 from scatterhoard._resp import Malformed, Parser, Push
 
 pytestmark = pytest.mark.shared
@@ -96,3 +97,24 @@ def test_replies_may_arrive_in_any_pieces():
     for other in b"HTTP", b"$x\r\n", b":\r\n", b"*1\r\n\r\n":
         with pytest.raises(Malformed):
             Parser().feed(other)
+
+
+def test_an_argument_above_the_limit_of_the_node_fails_only_its_command(tmp_path, request, caplog):
+    async def in_one_pipeline():
+        async with AsyncCache(node.url(), "a", **PATIENT) as one, AsyncCache(node.url(), "b", **PATIENT) as other:
+            writes = [one.set(it, large) if it % 3 == 2 else other.set(it, it) for it in range(9)]
+            results = await asyncio.gather(*writes, return_exceptions=True)
+            assert [it and isinstance(it, Refused) for it in results] == [None, None, True] * 3
+
+    node, large = Node(tmp_path, 4, "--max-value", "1kb", "--partitions", "1"), os.urandom(2000)
+    request.addfinalizer(node.kill)
+    until(node.is_ready)
+    asyncio.run(in_one_pipeline())
+    with Cache(node.url(), "c", **PATIENT) as cache:
+        for _ in range(3):
+            assert cache.get_or_load_many([1, 2], lambda _: {1: large, 2: 2}) == {1: large, 2: 2}
+        for call in cache.get, cache.delete, cache.invalidate_tag:
+            with pytest.raises(Refused, match="max-value"):
+                call(large)
+        assert cache.get_many([1, 2]) == {2: 2} and "max-value" in caplog.text
+        assert cache._core().cluster.link.channel.connections_count == 2

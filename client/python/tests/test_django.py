@@ -2,11 +2,13 @@
 
 import asyncio
 import os
+import threading
 import time
 from datetime import timedelta
 from types import SimpleNamespace
 
 import pytest
+from asgiref.sync import sync_to_async
 from conftest import PATIENT
 from django.core.exceptions import ImproperlyConfigured
 from loads import in_thread, near_hit, never
@@ -14,7 +16,7 @@ from redis.exceptions import LockError, LockNotOwnedError
 from servers import PATIENCE, Node, until
 from test_servers import RULES
 
-from scatterhoard import NotDone, Unavailable
+from scatterhoard import InDoubt, NotDone, Unavailable
 from scatterhoard.django import ScatterhoardCache
 
 
@@ -257,3 +259,96 @@ def test_a_reload_does_not_undo_expire(backend):
     time.sleep(0.01)
     cache.get_or_set("key", lambda: cache.expire("key", 500), 9000)
     assert 0 < cache.ttl("key") <= 500
+
+
+def test_results_are_those_of_django_redis(backend):
+    cache = backend()
+    assert (cache.set("a", 1), asyncio.run(cache.aset("b", 1)), cache.set("c", 1, 0)) == (True, True, False)
+    assert (cache.delete_many("ac"), asyncio.run(cache.adelete_many("ab")), cache.delete_many([])) == (1, 1, 0)
+    assert (cache.incr("n", 2, ignore_key_check=True), asyncio.run(cache.aincr("n", ignore_key_check=True))) == (2, 3)
+    assert (cache.incr_version("n"), cache.get("n"), cache.get("n", version=2), cache.ttl("n", 2)) == (2, None, 3, None)
+    cache.set("t", None, 9000, version=2)
+    assert asyncio.run(cache.adecr_version("t", version=2)) == 1 and cache.ttl("t") > 300
+    with pytest.raises(ValueError, match="not found"):
+        cache.incr_version("missing")
+
+
+def test_the_global_setting_of_django_redis_ignores_errors(relay, name, monkeypatch):
+    site = SimpleNamespace(configured=True, DJANGO_REDIS_IGNORE_EXCEPTIONS=True)
+    monkeypatch.setattr("scatterhoard.django.settings", site)
+    relay.close()
+    assert ScatterhoardCache(relay.url, {"OPTIONS": {"name": name}}).get("a", 7) == 7
+    with pytest.raises(NotDone):
+        ScatterhoardCache(relay.url, {"OPTIONS": {"name": name, "IGNORE_EXCEPTIONS": False}}).get("a")
+
+
+@pytest.mark.parametrize("token", [None, "task", b"task"])
+def test_a_lock_is_handed_over_by_its_token(backend, token):
+    salted = SimpleNamespace(encode=lambda it: os.urandom(8) + repr(it).encode(), decode=lambda it: eval(it[8:]))
+    for cache in backend(), backend(codec=salted):
+        first, second = cache.lock("job", timeout=1000), cache.lock("job", timeout=1000)
+        assert first.local.token is None and first.acquire(token=token)
+        with pytest.raises(LockNotOwnedError):
+            second.do_release("another")
+        second.do_release(first.local.token.decode())
+        assert first.acquire(token=token, blocking=False)
+        # The last is `local.token` of 0.1.3.
+        for second.local.token in first.local.token, cache._write(first.name, (b"GET", first.name)):
+            assert second.owned() and second.do_extend(1, False) and second.do_reacquire()
+        second.release()
+        assert second.local.token is None and first.do_acquire("next") and not second.do_acquire("next")
+        second.do_release(b"next")
+
+
+def test_a_failed_release_is_completed_and_frees_no_other_owner(relay, node, name):
+    cache, other = (ScatterhoardCache(it, {"OPTIONS": {"name": name, **PATIENT}}) for it in (relay.url, node.url()))
+    own, lost = cache.lock("own"), cache.lock("lost")
+    assert own.acquire() and lost.acquire() and other.lock("handed").acquire(token="task")
+    relay.close()
+    for release in own.release, lost.release, lambda: cache.lock("handed").do_release("task"):
+        with pytest.raises(Unavailable):
+            release()
+    assert other.delete("lost") and other.lock("lost").acquire()
+    relay.open()
+    until(lambda: not cache.stats().pending_invalidations)
+    assert other.keys("*") == ["lost"]
+    own.release()
+    with pytest.raises(LockError, match="not acquired"):
+        own.release()
+
+
+def test_an_acquisition_in_doubt_leaves_no_lock(relay, client, name):
+    cache = ScatterhoardCache(relay.url, {"OPTIONS": {"name": name, **PATIENT}})
+    lock, relay.hold_after = cache.lock("job"), b"HOARD.SET"
+    attempt = in_thread(lock.acquire)
+    until(lambda: client.exists(lock.name))
+    relay.drop_connections()
+    assert isinstance(attempt.exception(PATIENCE), InDoubt)
+    relay.hold_after = None
+    until(lambda: not client.exists(lock.name) and not cache.stats().pending_invalidations)
+
+
+@pytest.mark.parametrize("ends_loop", [False, True])
+@pytest.mark.parametrize(
+    "change",
+    [
+        *(("adelete", "k"), ("adelete_many", ["k"]), ("aclear",), ("atouch", "k", 0), ("aincr_version", "k")),
+        *(("aset", "k", "new"), ("aset_many", {"k": "new"})),
+    ],
+)
+def test_a_change_that_is_cancelled_while_its_thread_is_busy_is_completed(name, change, ends_loop):
+    async def main():
+        busy = asyncio.create_task(sync_to_async(may_end.wait)(PATIENCE))
+        await asyncio.sleep(0)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(getattr(cache, change[0])(*change[1:]), 0.005)
+        if not ends_loop:
+            may_end.set()
+            await busy
+            assert await cache.aget("k") != "old"
+
+    cache, may_end = ScatterhoardCache("memory://", {"OPTIONS": {"name": name}}), threading.Event()
+    cache.set("k", "old")
+    asyncio.run(main())
+    may_end.set()
+    until(lambda: cache.get("k") != "old")

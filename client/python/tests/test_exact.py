@@ -386,3 +386,49 @@ def test_an_enum_that_is_not_imported_is_plain_data_with_a_warning(monkeypatch, 
     stored = Codec("msgpack").encode({"s": Level.HIGH})
     monkeypatch.delitem(sys.modules, __name__)
     assert repr(Codec("msgpack").decode(stored)) == "{'s': 2}" and f"import {__name__}" in caplog.text
+
+
+def test_a_model_whose_hidden_data_is_stored_causes_one_warning(caplog):
+    class Excluded(pydantic.BaseModel):
+        password: str = pydantic.Field("", exclude=True)
+
+    class Private(pydantic.BaseModel):
+        _token: str = ""
+
+    class Masked(pydantic.BaseModel):
+        card: Annotated[str, pydantic.PlainSerializer(lambda it: it[-2:])] = ""
+
+    class Filtered(pydantic.BaseModel):
+        pin: str = ""
+
+        @pydantic.model_serializer
+        def nothing(self):
+            return {}
+
+    for kind, hidden in (Excluded, "password"), (Private, "_token"), (Masked, "card"), (Filtered, "pin"):
+        codec, value = Codec("msgpack", list[kind]), kind()
+        caplog.clear()
+        assert codec.encode([value]) and not caplog.messages
+        setattr(value, hidden, "s3cret")
+        assert codec.decode(codec.encode([value] * 200)) == [value] * 200
+        (message,) = caplog.messages
+        assert kind.__name__ in message and hidden in message and "s3cret" not in message
+
+
+@pytest.mark.parametrize("removed", ["text", None, MOMENT, Offer(5)])
+@pytest.mark.parametrize("is_excluded", [False, True])
+def test_a_field_that_the_reader_has_removed_stays_removed(removed, is_excluded):
+    class New(pydantic.BaseModel):
+        id: int
+
+    class Old(New):
+        gone: type(removed) | None = pydantic.Field(None, exclude=is_excluded and not isinstance(removed, Offer))
+        _note: str = "private"
+
+    read = Codec("msgpack", New).decode(Codec("msgpack", Old).encode(Old(id=1, gone=removed)))
+    assert read.__getstate__() == New(id=1).__getstate__()
+    code = {"__post_init__": lambda _: None}
+    old, new = (make_dataclass("Row", [("id", int), *it], namespace=code) for it in ([("gone", type(removed))], []))
+    row = old(1, removed)
+    row.later = None
+    assert vars(Codec("msgpack", new).decode(Codec("msgpack", old).encode(row))) == {"id": 1, "later": None}

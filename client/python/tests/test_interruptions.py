@@ -175,3 +175,87 @@ def test_the_timeout_of_a_greenlet_fails_no_other(node, name):
     pytest.importorskip("gevent", reason="`scripts/test --long python` installs it")
     command = [sys.executable, ROOT / "client/python/tests/greenlets.py", node.url(), name]
     subprocess.run(command, env=os.environ | {"PYTHONPATH": str(ROOT / "client/python/src")}, check=True)
+
+
+@pytest.mark.parametrize("form", ["single", "batch", "function"])
+@pytest.mark.parametrize("options", [{}, {"background_load": True}])
+def test_cancelled_loads_are_completed_or_cause_a_warning(name, caplog, form, options):
+    async def load(*_):
+        started.set()
+        await may_end.wait()
+        return {1: "row"}
+
+    async def main():
+        for _ in range(3):
+            task = asyncio.create_task(call())
+            await started.wait()
+            task.cancel()
+            await asyncio.wait([task])
+            if not options:
+                started.clear()
+        may_end.set()
+        assert await call() == {1: "row"}
+
+    cache, started, may_end = AsyncCache("memory://", name, **PATIENT, **options), asyncio.Event(), asyncio.Event()
+    calls = {"single": lambda: cache.get_or_load(1, load), "batch": lambda: cache.get_or_load_many([1], load)}
+    call = calls.get(form) or cache.cached(load)
+    asyncio.run(main())
+    assert (cache.stats().loads, caplog.text.count("background_load=True")) == ((1, 0) if options else (4, 1))
+
+
+def test_a_load_without_a_caller_does_not_hang_forever(name):
+    async def main():
+        cache = AsyncCache("memory://", name, lease=0.01, timeout=0.01, background_load=True)
+        hanging = asyncio.Future()
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(cache.get_or_load(1, lambda: hanging), 0.01)
+        await asyncio.wait([hanging], timeout=PATIENCE)
+        assert hanging.cancelled()
+
+    asyncio.run(main())
+
+
+CHANGES = [lambda it: it.delete(1), lambda it: it.invalidate_tag("t"), lambda it: it.clear(), lambda it: it.set(1, 2)]
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_an_interrupted_change_removes_the_old_value(relay, name, cache, change):
+    cache.set(1, "old", tags=["t"])
+    relay.hold_after = b"HELLO"
+    interrupt_when(lambda: b"HELLO" in relay.requests)
+    with Cache(relay.url, name, **PATIENT) as own:
+        with handling(HANDLERS[0]), pytest.raises(TimeoutError):
+            change(own)
+        relay.hold_after = None
+    assert cache.get(1) is None and b"HOARD.SET" not in relay.requests
+
+
+@pytest.mark.parametrize("change", CHANGES)
+@pytest.mark.parametrize("steps", [1, 3])
+def test_a_change_that_outlives_its_event_loop_removes_the_old_value(relay, name, cache, change, steps):
+    async def main():
+        task = asyncio.create_task(change(own))
+        for _ in range(steps):
+            await asyncio.sleep(0)
+        for it in {task, *asyncio.all_tasks()} - {asyncio.current_task()}:
+            it.cancel()
+
+    own = AsyncCache(relay.url, name, **PATIENT)
+    cache.set(1, "old", tags=["t"])
+    asyncio.run(main())
+    until(lambda: cache.get(1) is None and not own.stats().pending_invalidations)
+
+
+def test_a_cancelled_write_that_fails_later_removes_the_old_value(relay, name, cache, loop):
+    async def write():
+        task = asyncio.create_task(own.set(1, "new"))
+        await asyncio.sleep(0)
+        task.cancel()
+
+    own = AsyncCache(relay.url, name, timeout=0.05)
+    cache.set(1, "old")
+    relay.close()
+    asyncio.run_coroutine_threadsafe(write(), loop)
+    until(lambda: own.stats().pending_invalidations)
+    relay.open()
+    until(lambda: cache.get(1) is None and not own.stats().pending_invalidations)

@@ -5,6 +5,7 @@ import copy
 import functools
 import inspect
 import pickle
+import sys
 import typing
 import weakref
 from dataclasses import dataclass
@@ -136,3 +137,33 @@ def test_a_proxy_or_a_similar_object_may_replace_the_object(shop):
 def test_a_hidden_object_is_demanded_for_an_optional_attribute(shop):
     with pytest.raises(TypeError, match="pass the object first"):
         shop.wrapped_by_id.invalidate("USD")
+
+
+def test_a_mock_of_invalidate_also_gets_the_calls_through_an_instance(shop, monkeypatch):
+    with mock.patch.object(type(shop).by_id, "invalidate") as replacement:
+        shop.by_id.invalidate("USD")
+    with monkeypatch.context() as patches:
+        patches.setattr(type(shop).by_id, "invalidate", replacement)
+        shop.by_id.invalidate()
+    assert replacement.mock_calls == [mock.call("USD"), mock.call()]
+    assert shop.by_id() and shop.by_id.invalidate() is True
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="earlier versions evaluate annotations at once")
+def test_annotations_may_name_types_that_are_not_defined_yet(name):
+    cache = Cache("memory://", name)
+
+    @dataclass
+    class Query:
+        session: Undefined = None  # noqa: F821
+
+        @cache.cached
+        def rows(self, session: Undefined) -> list[Later]:  # noqa: F821
+            return [Later(1)]
+
+    @dataclass
+    class Later:
+        id: int
+
+    assert Query().rows(None) == Query().rows(None) == [Later(1)]
+    assert cache.stats().loads == 1 and Query().rows.invalidate(None)

@@ -2,6 +2,8 @@
 
 import copy
 import functools
+import os
+import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
@@ -32,6 +34,54 @@ class State(NamedTuple):
     """By the scope of their runtime."""
 
 
+class States(dict[tuple[int, int], State]):
+    """By process. A child keeps the state of its parent untouched: closing it could disturb the parent's sockets."""
+
+
+# The copies of a cache share their state, so each reads the writes of the others at once.
+_states_by_id = weakref.WeakValueDictionary[bytes, States]()
+
+
+class Batch(Generic[K]):
+    """The keys of a call. Several may have the same name, as 17 and "17" do."""
+
+    def __init__(self, cache: "BaseCache[Any]", keys: Iterable[K]) -> None:
+        if isinstance(keys, str | bytes):
+            raise TypeError("keys must be a list of keys, not one key")
+        self._cache = cache
+        self._pairs = [(cache._prefix + encode_key(key), key) for key in keys]
+        self.names = dict(self._pairs)
+
+    def by_key(self, values: Mapping[bytes, V | None]) -> dict[K, V]:
+        return {key: value for name, key in self._pairs if (value := values.get(name)) is not None}
+
+    def loader(self, loader: Callable[[list[K]], Any]) -> Loader:
+        return functools.partial(self._load, loader)
+
+    async def _load(self, loader: Callable[[list[K]], Any], missing: list[bytes]) -> dict[bytes, Any]:
+        rows = await LoaderCall(functools.partial(loader, [self.names[name] for name in missing]))
+        if not isinstance(rows, Mapping):
+            raise TypeError(f"a loader of many keys must return a mapping, not {type(rows).__qualname__}")
+        values = {name: rows.get(self.names[name]) for name in missing}
+        if absent := {name for name, value in values.items() if value is None}:
+            keys = [(self._cache._prefix + encode_key(_as_key(key)), key) for key in list(rows)]
+            values |= {name: it for name, key in keys if name in absent and (it := rows.get(key)) is not None}
+            if any(values[name] is None for name in absent) and any(name not in self.names for name, _ in keys):
+                self._cache._state().process.warn_once(
+                    "unrequested",
+                    "a loader has returned keys that were not requested, and has left out others, which are cached "
+                    "as not found; return each key as it was requested",
+                )
+        return values
+
+
+def _as_key(key: object) -> Key:
+    """Databases also return ids of other types, such as `Decimal`."""
+    if isinstance(key, tuple):
+        return tuple(map(_as_key, key))
+    return key if isinstance(key, int | str | bytes) else bytes(key) if isinstance(key, memoryview) else str(key)
+
+
 class BaseCache(Generic[V]):
     def __init__(self, urls: str | Sequence[str], name: str, value_type: Any, options: Options) -> None:
         self._settings = Settings(urls, name, options)
@@ -39,8 +89,22 @@ class BaseCache(Generic[V]):
         self._type = Any if value_type is None else value_type
         self._codec = Codec(self._settings.codec, self._type)
         self._functions = FunctionNames()
-        # A child keeps the state of its parent untouched: closing it could disturb the parent's sockets.
-        self._states: dict[tuple[int, int], State] = {}
+        self._id = os.urandom(16)
+        self._states = _states_by_id[self._id] = States()
+        self._attach()
+
+    def _attach(self) -> None:
+        """Sets the attributes that refer to the state of this process."""
+
+    def __getstate__(self) -> dict[str, Any]:
+        local = "_states", "_functions", "_last", "_last_core"
+        return {name: it for name, it in vars(self).items() if name not in local}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        self._functions = FunctionNames()
+        self._states = _states_by_id.setdefault(self._id, States())
+        self._attach()
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._settings.name}>"
@@ -67,13 +131,8 @@ class BaseCache(Generic[V]):
             near = kind(self._settings.near_bytes, self._settings.max_staleness, process.stats)
         return cores.setdefault(runtime.scope, Core(self._settings, runtime, near, process))
 
-    def _names(self, keys: Iterable[K]) -> dict[bytes, K]:
-        if isinstance(keys, str | bytes):
-            raise TypeError("keys must be a list of keys, not one key")
-        return {self._prefix + encode_key(key): key for key in keys}
-
     def _encode_all(self, values: Mapping[K, V | None]) -> Encoded:
-        by_name = {name: values[key] for name, key in self._names(values).items()}
+        by_name = {name: values[key] for name, key in Batch(self, values).names.items()}
         return self._state().process.encode_written(by_name, self._codec)
 
 
@@ -84,20 +143,6 @@ def load_one(loader: Callable[[], Any]) -> Loader:
 
 async def _load_one(loader: Callable[[], Any], missing: list[bytes]) -> dict[bytes, Any]:
     return {missing[0]: await LoaderCall(loader)}
-
-
-def load_many(loader: Callable[[list[K]], Any], keys: Mapping[bytes, K]) -> Loader:
-    async def load(missing: list[bytes]) -> dict[bytes, Any]:
-        values = await LoaderCall(functools.partial(loader, [keys[name] for name in missing]))
-        if not isinstance(values, Mapping):
-            raise TypeError(f"a loader of many keys must return a mapping, not {type(values).__qualname__}")
-        return {name: values.get(keys[name]) for name in missing}
-
-    return load
-
-
-def by_key(keys: Mapping[bytes, K], values: Mapping[bytes, V | None]) -> dict[K, V]:
-    return {key: value for name, key in keys.items() if (value := values.get(name)) is not None}
 
 
 def decorate_now_or_later(decorate: Callable[[Any], Any], function: object) -> Any:
@@ -136,6 +181,10 @@ class Decoration:
         self._subject = f"a result of {name or function.__qualname__}"
         # Not a `cached_property`: in Python 3.11 that has a lock, which a fork could leave locked.
         self.codec = None if needs_type(self._choice) else Codec(self._choice, Any, self._subject)
+
+    def __getstate__(self) -> dict[str, Any]:
+        # Another process may lack the names in the return annotation.
+        return vars(self) | {"codec": self.codec or self.create_codec()}
 
     def create_codec(self) -> Codec | None:
         """For the first call, when the names in annotations are defined. Returns None if the type is not supported."""

@@ -10,11 +10,15 @@ load leases and the near caches.
 The interruption of a caller fails no other. Tasks and greenlets are interrupted while they wait, and the next caller
 continues there. A signal can interrupt the main thread anywhere, and then the connection is given up. So that thread
 never handles the requests of others. If a slow handler keeps it from ending a wait, another thread takes its turn.
+
+A node closes a connection at an argument above its limit. The commands after it are not done, so their callers retry.
+The next connection does not send such arguments.
 """
 
 import itertools
 import math
 import random
+import re
 import threading
 import weakref
 from collections import deque
@@ -26,7 +30,7 @@ from ._address import Address
 from ._clock import monotonic
 from ._handshake import PROBE, log_in, prepare
 from ._near import NearCache
-from ._resp import Command, NotLoggedIn, Push, Reply
+from ._resp import Command, NotLoggedIn, Push, Reply, TooLarge
 from ._runtime import Connection, Runtime, Signal, process_identity
 from ._settings import Route
 from .errors import Error, InDoubt, NotDone, Unavailable
@@ -39,6 +43,10 @@ OnReply: TypeAlias = Callable[[Command, Reply, float], None]
 
 class Unreachable(NotDone):
     """The last attempt to connect has failed for each address."""
+
+
+class _ClosedAtLimit(Exception):
+    """Its argument is an upper bound for `--max-value`."""
 
 
 class _LostTurn(Exception):
@@ -107,6 +115,8 @@ class Channel:
         # Attempts to connect since the last success.
         self._failures_count = 0
         self._interruptions_count = 0
+        # Known after a refusal. It is constant during a connection.
+        self._argument_bytes_max: int | None = None
         self.connections_count = 0
 
     def nears(self) -> list[NearCache]:
@@ -177,7 +187,7 @@ class Channel:
         return last_choice
 
     async def _take_turn(self, request: Request, deadline: float) -> bool:
-        """Returns false if another caller has taken it."""
+        """Returns false if the request needs another one."""
         try:
             try:
                 if self._in_flight:
@@ -188,6 +198,11 @@ class Channel:
                     await self._receive(request, deadline)
             except Error as error:
                 self._disconnect(error)
+            except _ClosedAtLimit as closed:
+                self._disconnect(NotDone(f"{self._address.label} has closed the connection at an earlier command"))
+                (self._argument_bytes_max,) = closed.args
+                # The refusal may belong to a caller that has left.
+                return request.is_done or not request.commands
         except _LostTurn:
             return False
         except BaseException:
@@ -239,7 +254,14 @@ class Channel:
                 probe.is_abandoned = True
                 self._in_flight.appendleft(probe)
                 commands.insert(0, PROBE)
+        if self._argument_bytes_max:
+            # The substitute keeps the order of the replies.
+            commands = [(b"PING",) if self._refusal(it) else it for it in commands]
         connection.send(commands)
+
+    def _refusal(self, command: Command) -> TooLarge | None:
+        size = max(map(len, command))
+        return _too_large(size) if size > (self._argument_bytes_max or size) else None
 
     async def _receive(self, own: Request, deadline: float) -> None:
         """Reads replies until no request is in flight, or until the deadline if the node is overdue."""
@@ -279,6 +301,14 @@ class Channel:
             raise InDoubt(f"{self._address.label} has ended the session")
         request = self._in_flight[0]
         command = request.commands[len(request.replies)]
+        if type(reply) is TooLarge:
+            size = max(map(len, command))
+            request.replies.append(_too_large(size))
+            # Nodes before 0.1.3 do not state their limit.
+            limit = re.search(r"at most (\d+) bytes", str(reply))
+            raise _ClosedAtLimit(int(limit[1]) if limit else size - 1)
+        if self._argument_bytes_max:
+            reply = self._refusal(command) or reply
         if request.on_reply:
             request.on_reply(command, reply, self._sent_at)
         elif command is PROBE:
@@ -315,6 +345,8 @@ class Channel:
             near.reset()
         connection, self._connection = self._connection, None
         self._rejected_since, self._is_overdue, self.heard_at = None, False, 0.0
+        # The cluster may be created again with another limit.
+        self._argument_bytes_max = None if connection else self._argument_bytes_max
         while self._in_flight:
             self._fail(self._in_flight[0], error)
         if connection:
@@ -356,6 +388,10 @@ class Channel:
         self.connections_count += 1
         self._failures_count = self._interruptions_count = 0
         return connection
+
+
+def _too_large(size_bytes: int) -> TooLarge:
+    return TooLarge(f"a value, key or tag of {size_bytes} bytes exceeds --max-value of the cluster")
 
 
 def spread(addresses: Sequence[Address]) -> Sequence[Address]:

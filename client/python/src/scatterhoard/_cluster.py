@@ -1,8 +1,9 @@
 """Commands of a cache: retries, the circuit breaker, and their effects on the near cache.
 
-A job in the background retries invalidations, as long as there are any.
+A job in the background retries invalidations, as long as there are any. A thread does so if their event loop stops.
 """
 
+import asyncio
 import contextlib
 import functools
 import logging
@@ -18,9 +19,11 @@ from ._format import MARKER_START, is_marker
 from ._link import Link
 from ._near import NearCache
 from ._outage import DELETE_MATCHING, Breaker, PendingInvalidations
-from ._resp import Command, Reply
+from ._resp import Command, Reply, TooLarge
 from ._runtime import Runtime, start_job
 from ._settings import Lifetime, Route, Settings, milliseconds
+from ._stats import Stats
+from ._threads import Threads
 from .errors import Error, InDoubt, NotDone, PermissionDenied, Refused, Unavailable, WrongServer
 
 log = logging.getLogger("scatterhoard")
@@ -178,8 +181,8 @@ class Cluster:
             self._pending.confirm(command, number)
 
     async def invalidate(self, commands: Sequence[Command]) -> list[Reply]:
-        """Sends `DEL` of one key each, `HOARD.INVALIDATE` or `DELETE_MATCHING`. Raises the first error; the
-        commands without a confirmation are then retried in the background."""
+        """Sends `DEL` of one key each, `HOARD.INVALIDATE`, `DELETE_MATCHING` or the release of a lock. Raises the first
+        error; the commands without a confirmation are then retried in the background."""
         numbers = [self._pending.numbers.get(command) for command in commands]
         unconfirmed = commands
         try:
@@ -189,17 +192,20 @@ class Cluster:
                 self._forget(commands)
             unconfirmed = self._confirm(commands, numbers, replies)
         finally:
-            if dropped := self._pending.add(unconfirmed):
-                log.error("cache %s: %d invalidations are lost: too many are pending", self._settings.name, dropped)
+            self.invalidate_later(unconfirmed)
             self._forget(commands)
-            self._start_retries()
         return raise_errors(replies)
+
+    def invalidate_later(self, commands: Sequence[Command]) -> None:
+        if dropped := self._pending.add(commands):
+            log.error("cache %s: %d invalidations are lost: too many are pending", self._settings.name, dropped)
+        self._forget(commands)
+        self._start_retries()
 
     def delete_later(self, names: Sequence[bytes]) -> None:
         """For the old values of failed writes. They leave half of the limit to invalidations."""
         room = max(0, self._settings.pending_max // 2 - len(self._pending.numbers))
-        self._pending.add([(b"DEL", name) for name in names[:room]])
-        self._start_retries()
+        self.invalidate_later([(b"DEL", name) for name in names[:room]])
 
     async def scan(self, pattern: bytes, cursor: bytes) -> tuple[bytes | None, list[bytes]]:
         """Returns the next cursor, if any, and some keys. Raises an error."""
@@ -281,7 +287,12 @@ class Cluster:
         return replies
 
     async def _retry(
-        self, commands: Sequence[Command], deadline: float, on_read: OnReply | None, is_repeatable: bool
+        self,
+        commands: Sequence[Command],
+        deadline: float,
+        on_read: OnReply | None,
+        is_repeatable: bool,
+        is_needed: Callable[[], bool] = lambda: True,
     ) -> list[Reply]:
         replies = await self._channel.exchange(self._request(commands, on_read), deadline)
         for reply in replies:
@@ -300,6 +311,8 @@ class Cluster:
             ):
                 break
             await self._runtime.sleep(pause)
+            if not is_needed():
+                break
             pause = min(2 * pause, RETRY_SECONDS_MAX)
             again = await self._channel.exchange(self._request([commands[it] for it in failed], on_read), deadline)
             latest = again[0]
@@ -380,7 +393,9 @@ class Cluster:
         """Returns the invalidations that must be retried."""
         unconfirmed = []
         for command, number, reply in zip(commands, numbers, replies, strict=True):
-            is_transient = isinstance(reply, Unavailable | Refused) and not isinstance(reply, PermissionDenied)
+            is_transient = isinstance(reply, Unavailable | Refused) and not isinstance(
+                reply, PermissionDenied | TooLarge
+            )
             # The caller of a pending one was promised a retry, and another address may still work.
             if is_transient or (isinstance(reply, WrongServer) and number is not None):
                 unconfirmed.append(command)
@@ -395,6 +410,22 @@ class Cluster:
         if self._has_retries():
             self._pending.publish()
             start_job(self._runtime, self._retrying, self._retry_pending, self._has_retries)
+            if isinstance(loop := self._runtime.scope, asyncio.AbstractEventLoop):
+                self._pending.loop = loop
+                start_job(Threads(), self._pending.watching_loop, self._retry_while_stopped, self._has_retries)
+
+    async def _retry_while_stopped(self) -> None:
+        """A running loop retries on its own connection, which keeps the order with its later writes."""
+        threads, pause = Threads(), PENDING_SECONDS_MIN
+        other = Cluster(self._settings, threads, NearCache(0, self._settings.max_staleness, Stats()), self._pending)
+        other.link.join(other.near)
+        while self._has_retries():
+            if not (self._pending.loop and self._pending.loop.is_running()) and await other._retry_oldest():
+                pause = PENDING_SECONDS_MIN
+            else:
+                await threads.sleep(pause)
+                pause = min(2 * pause, PENDING_SECONDS_MAX)
+        await other.link.leave(other.near)
 
     async def _retry_pending(self) -> None:
         pause = PENDING_SECONDS_MIN
@@ -412,7 +443,14 @@ class Cluster:
         oldest = self._pending.oldest(BATCH_COMMANDS_MAX)
         commands = list(oldest)
         deadline = monotonic() + self._patience
-        replies = await self._execute(commands, lambda it: self._retry(it, deadline, on_read=None, is_repeatable=True))
+
+        def is_needed() -> bool:
+            """After a caller has confirmed a command, a repetition could remove its new value or lock."""
+            return all(command in self._pending.numbers for command in commands)
+
+        replies = await self._execute(
+            commands, lambda it: self._retry(it, deadline, on_read=None, is_repeatable=True, is_needed=is_needed)
+        )
         self._forget(commands)
         unconfirmed = self._confirm(commands, list(oldest.values()), replies)
         self._pending.add([command for command in unconfirmed if command in self._pending.numbers])

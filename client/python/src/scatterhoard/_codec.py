@@ -1,10 +1,12 @@
 """Encodes values so that readers get them back as they were, or rejects them."""
 
+import contextlib
 import dataclasses
 import pickle
+import sys
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Literal, Protocol, TypeAlias
+from typing import Any, Literal, Protocol, Self, TypeAlias
 
 import msgspec
 
@@ -46,8 +48,20 @@ class Codec:
         """For warnings."""
         self._type = value_type
         self._needs_type = needs_type(choice)
-        self._dump: Callable[[Any], bytes]
-        self._load: Callable[[bytes], Any]
+        self._choice = choice
+        self._compile()
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {name: it for name, it in vars(self).items() if name not in ("_dump", "_load")}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        vars(self).update(state)
+        # At the first use, because the type may be a class that is still being unpickled.
+        self._dump: Callable[[Any], bytes] = lambda value: self._compile()._dump(value)
+        self._load: Callable[[bytes], Any] = lambda body: self._compile()._load(body)
+
+    def _compile(self) -> Self:
+        choice = self._choice
         if not isinstance(choice, str):
             self._dump, self._load = choice.encode, choice.decode
         elif choice == "pickle":
@@ -55,7 +69,9 @@ class Codec:
             self._dump, self._load = partial(pickle.dumps, protocol=5), pickle.loads
         else:
             module: Any = msgspec.json if choice == "json" else msgspec.msgpack
-            self._dump, self._load = module.Encoder(enc_hook=_models.to_plain).encode, _decoder(module, value_type)
+            self._dump, self._load = module.Encoder(enc_hook=_models.to_plain).encode, _decoder(module, self._type)
+            _keep_script_picklable()
+        return self
 
     def encode_optional(self, value: Any) -> bytes | None:
         return None if value is None else self.encode(value)
@@ -79,7 +95,8 @@ class Codec:
             if stored[0] == self.header:
                 return self._load(stored[1:])
             body, patch = unwrap(self.header, stored)
-            return _exact.apply(msgspec.msgpack.decode(patch), self._load(body)) if patch else self._load(body)
+            decoded = self._load(body)
+            return _exact.apply(msgspec.msgpack.decode(patch), decoded, self._body(body)) if patch else decoded
         # Unpickling and `__post_init__` can raise anything.
         except Exception as error:
             raise_interruption(error)
@@ -102,7 +119,10 @@ class Codec:
             return body, b""
         if decoded != value:
             _check_types(value, decoded, self._advice())
-        return body, _patch(value, decoded)
+        return body, _patch(value, decoded, self._body(body))
+
+    def _body(self, body: bytes) -> _exact.Body:
+        return _exact.Body(body, msgspec.json.decode if self._choice == "json" else msgspec.msgpack.decode)
 
     def _advice(self) -> str:
         if self._type is Any:
@@ -136,6 +156,16 @@ def _decoder(module: Any, value_type: Any) -> Callable[[bytes], Any]:
     return decode
 
 
+def _keep_script_picklable() -> None:
+    """cloudpickle sends the classes of a script with their attributes, and fails at one that msgspec adds. A complete
+    decoder does not need it."""
+    for it in list(getattr(sys.modules.get("__main__"), "__dict__", {}).values()):
+        if issubclass(type(it), type) and "__msgspec_cache__" in vars(it) and it.__module__ == "__main__":
+            # Another thread may be first.
+            with contextlib.suppress(AttributeError):
+                del it.__msgspec_cache__
+
+
 def _is_same_table(value: Any, decoded: Any, size_bytes: int) -> bool:
     """A shortcut for large values. After false, the comparison of each part decides, and reports errors."""
     try:
@@ -145,12 +175,12 @@ def _is_same_table(value: Any, decoded: Any, size_bytes: int) -> bool:
         return False
 
 
-def _patch(value: Any, decoded: Any) -> bytes:
+def _patch(value: Any, decoded: Any, body: _exact.Body) -> bytes:
     try:
         if not (difference := _exact.difference(value, decoded, _exact.Mode.PARTIAL)):
             return b""
         patch = msgspec.msgpack.encode(difference)
-        restored = _exact.apply(msgspec.msgpack.decode(patch), decoded)
+        restored = _exact.apply(msgspec.msgpack.decode(patch), decoded, body)
         if not _is_same_table(value, restored, len(patch)) and _exact.difference(value, restored):
             raise _exact.Altered("decoding would change it; convert it to plain data")
     # Comparisons and properties can raise anything.

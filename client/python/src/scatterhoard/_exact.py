@@ -34,7 +34,7 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from ._clock import real_class
-from ._models import has_validators, is_model
+from ._models import declared_state, has_validators, is_model, warn_of_hidden_data
 
 Patch: TypeAlias = list[Any]
 
@@ -52,6 +52,27 @@ class Mode(Enum):
     PARTIAL = auto()
     """Like `COMPARE`, but whole for records whose decoding runs code."""
     WHOLE = auto()
+
+
+class Body:
+    """The encoded value that a patch belongs to."""
+
+    def __init__(self, data: bytes, decode: Callable[[bytes], Any]) -> None:
+        self._data = data
+        self._decode = decode
+        self._names: set[object] | None = None
+
+    def has_field(self, name: str) -> bool:
+        """Returns true if any of its records has this field."""
+        if self._names is None:
+            self._names, parts = set(), [self._decode(self._data)]
+            for part in parts:
+                if isinstance(part, dict):
+                    self._names.update(part)
+                    parts += part.values()
+                elif isinstance(part, list):
+                    parts += part
+        return name in self._names
 
 
 class Leaf(NamedTuple):
@@ -196,14 +217,14 @@ def _are_same_leaves(kind: type, values: list[Any], decoded: list[Any]) -> bool:
     return list(map(LEAVES[kind].describe, values)) == list(map(LEAVES[kind].describe, decoded))
 
 
-def apply(patch: Patch, decoded: Any, is_whole: bool = False) -> Any:
+def apply(patch: Patch, decoded: Any, body: Body, is_whole: bool = False) -> Any:
     """Raises any error if the patch does not fit."""
     kind: type = type(decoded)
     match patch:
         case ["record", patches]:
-            return decoded if kind is dict else _apply_fields(patches, decoded, is_whole=True)
+            return decoded if kind is dict else _apply_fields(patches, decoded, body, is_whole=True)
         case ["fields", patches]:
-            return decoded if _runs_code(kind) else _apply_fields(patches, decoded, is_whole=False)
+            return decoded if _runs_code(kind) else _apply_fields(patches, decoded, body, is_whole=False)
         case ["same", digest]:
             if digest != _digest(decoded):
                 raise ValueError(f"decoding has changed a {kind.__qualname__}")
@@ -216,14 +237,14 @@ def apply(patch: Patch, decoded: Any, is_whole: bool = False) -> Any:
         return decoded
     match patch:
         case ["fields", patches, _]:
-            return _apply_fields(patches, decoded, is_whole=True)
+            return _apply_fields(patches, decoded, body, is_whole=True)
         case ["member", name, _]:
             return type(decoded).__members__[name]
         case ["instance", module, name, argument, _]:
-            return _create_instance(module, name, apply(argument, MISSING), decoded)
+            return _create_instance(module, name, apply(argument, MISSING, body), decoded)
         case [name, description, _]:
             return LEAVES[TYPES[name]].create(description)
-    return _apply_parts(patch, decoded, is_whole)
+    return _apply_parts(patch, decoded, body, is_whole)
 
 
 def _type_name(decoded: Any) -> str | None:
@@ -250,19 +271,39 @@ def _warn_of_missing_class(module: str, name: str) -> None:
     logging.getLogger("scatterhoard").warning(message, name, module)
 
 
-def _apply_fields(patches: dict[str, Patch], decoded: Any, is_whole: bool) -> Any:
+def _apply_fields(patches: dict[str, Patch], decoded: Any, body: Body, is_whole: bool) -> Any:
     fields = _fields(decoded)
-    return _with_fields(decoded, {name: apply(it, fields.get(name, MISSING), is_whole) for name, it in patches.items()})
+    if not patches.keys() <= fields.keys() and not isinstance(decoded, dict):
+        patches = {
+            name: it for name, it in patches.items() if name in fields or not _is_removed(name, patches, decoded, body)
+        }
+    restored = {name: apply(it, fields.get(name, MISSING), body, is_whole) for name, it in patches.items()}
+    if "__pydantic_fields_set__" in fields and not isinstance(decoded, dict):
+        restored |= declared_state(decoded, restored)
+    return _with_fields(decoded, restored)
 
 
-def _apply_parts(patch: Patch, decoded: Any, is_whole: bool) -> Any:
+def _is_removed(name: str, patches: dict[str, Patch], decoded: Any, body: Body) -> bool:
+    """Distinguishes a field that only the class of the writer has from an attribute that was set later."""
+    patch, kind = patches[name], type(decoded)
+    # A patch does not record whether the writer has decoded None, or nothing.
+    may_be_decoded = patch[-1] is not None or patch[0] == "NoneType"
+    if not is_model(kind):
+        return may_be_decoded and body.has_field(name)
+    if name.startswith("_") or isinstance(getattr(kind, name, None), functools.cached_property):
+        return False
+    assigned = patches.get("__pydantic_fields_set__")
+    return may_be_decoded or (assigned is not None and name in apply(assigned, decoded.model_fields_set, body))
+
+
+def _apply_parts(patch: Patch, decoded: Any, body: Body, is_whole: bool) -> Any:
     name, factory, count, patches, _ = patch
     is_whole |= isinstance(decoded, set | frozenset)
     kind, parts = TYPES[name], _counterparts(decoded, count) or [MISSING] * len(patches)
     if kind not in COLLECTIONS or len(parts) != count:
         raise ValueError("the value has another shape")
     for index, part in patches.items():
-        parts[index] = apply(part, parts[index], is_whole)
+        parts[index] = apply(part, parts[index], body, is_whole)
     if not issubclass(kind, dict):
         return kind(parts)
     items = dict(zip(parts[::2], parts[1::2], strict=True))
@@ -314,7 +355,10 @@ def _field_patches(value: Any, decoded: Any, mode: Mode) -> dict[str, Patch]:
     fields, others = _fields(value), _fields(decoded)
     if not others.keys() <= fields.keys():
         raise Altered(f"decoding would add the attribute {min(others.keys() - fields.keys())}; set it")
-    return {name: it for name, part in fields.items() if (it := difference(part, others.get(name, MISSING), mode))}
+    patches = {name: it for name, part in fields.items() if (it := difference(part, others.get(name, MISSING), mode))}
+    if patches and mode is not Mode.COMPARE and hasattr(type(value), "__pydantic_core_schema__"):
+        warn_of_hidden_data(value, decoded)
+    return patches
 
 
 @functools.lru_cache(maxsize=1024)

@@ -22,6 +22,14 @@ from ._clock import real_class
 from ._keys import encode_key, escape
 from ._models import is_model
 
+if sys.version_info >= (3, 14):
+    from annotationlib import Format
+
+    # Annotations may have names that are defined later, or only for type checkers.
+    signature_of = functools.partial(inspect.signature, annotation_format=Format.FORWARDREF)
+else:
+    signature_of = inspect.signature
+
 P = ParamSpec("P")
 Q = ParamSpec("Q")
 S = TypeVar("S")
@@ -30,6 +38,9 @@ I_co = TypeVar("I_co", covariant=True)
 
 # A `datetime` is also a `date`.
 MOMENTS = real_class(datetime), real_class(date), time
+
+# The script that has sent cached functions to this process. Its classes claim the module `__main__` here too.
+_sending_script: str | None = None
 
 
 class CachedMethod(Protocol[P, R_co, I_co]):
@@ -66,7 +77,11 @@ class CachedFunction(Protocol[P, R_co, I_co]):
 class FunctionKeys:
     def __init__(self, prefix: bytes, function: Callable[..., Any], key: Callable[..., object] | None) -> None:
         self._prefix = prefix
-        self._signature = inspect.signature(function)
+        # Without annotations, which pickle may reject.
+        self._signature = inspect.Signature(
+            [it.replace(annotation=it.empty) for it in signature_of(function).parameters.values()],
+            __validate_parameters__=False,
+        )
         self._key = key
         parameters = self._signature.parameters.values()
         is_plain = all(it.kind in (it.POSITIONAL_ONLY, it.POSITIONAL_OR_KEYWORD) for it in parameters)
@@ -75,6 +90,14 @@ class FunctionKeys:
         self._positional = [it for it in parameters if it.kind is it.POSITIONAL_ONLY]
         self._keywords = {it.name for it in parameters if it.kind is it.POSITIONAL_OR_KEYWORD}
         self._defaults = {it.name: it.default for it in parameters if it.default is not it.empty}
+
+    def __getstate__(self) -> tuple[dict[str, Any], str]:
+        return vars(self), _sending_script or _script_name("__main__")
+
+    def __setstate__(self, state: tuple[dict[str, Any], str]) -> None:
+        global _sending_script
+        attributes, _sending_script = state
+        vars(self).update(attributes)
 
     def name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
         if self._key:
@@ -144,12 +167,18 @@ def _name_of(function: Callable[..., Any]) -> str:
 def _module_of(definition: Any) -> str:
     """Names a script as its importers do. Otherwise all scripts would share keys, but not with their own workers."""
     name: str = definition.__module__
-    if name in ("__main__", "__mp_main__"):
-        module = sys.modules.get(name)
-        if spec := getattr(module, "__spec__", None):
-            return str(spec.name)
-        return PurePath(getattr(module, "__file__", "__main__")).stem
-    return name
+    if name not in ("__main__", "__mp_main__"):
+        return name
+    if _sending_script and not hasattr(sys.modules.get(name), definition.__qualname__.partition(".")[0]):
+        return _sending_script
+    return _script_name(name)
+
+
+def _script_name(module_name: str) -> str:
+    module = sys.modules.get(module_name)
+    if spec := getattr(module, "__spec__", None):
+        return str(spec.name)
+    return PurePath(getattr(module, "__file__", "__main__")).stem
 
 
 def _is_same(one: Callable[..., Any], other: Callable[..., Any]) -> bool:
@@ -161,7 +190,7 @@ def _is_same(one: Callable[..., Any], other: Callable[..., Any]) -> bool:
 
 def return_type(function: Callable[..., Any], default: Any) -> Any:
     """Evaluates only the return annotation: those of parameters may need imports that only type checkers make."""
-    annotation = inspect.signature(function).return_annotation
+    annotation = signature_of(function).return_annotation
     if annotation is inspect.Signature.empty:
         return default
     names = getattr(inspect.unwrap(function), "__globals__", {})
@@ -239,4 +268,4 @@ def _fields_of(kind: type) -> list[str] | None:
     if not dataclasses.is_dataclass(kind):
         return None
     fields = [field.name for field in dataclasses.fields(kind)]
-    return fields if inspect.signature(kind).parameters.keys() <= set(fields) else None
+    return fields if signature_of(kind).parameters.keys() <= set(fields) else None

@@ -6,29 +6,29 @@ the lookup was sent, or the loader started, or a fill was sent that the cluster 
 flight. So no caller gets a value older than a write that was acknowledged before its call.
 
 A caller completes its own flights before it waits for others, so callers with several keys cannot deadlock. It
-reloads a value after it has completed the flight with the old one, so no other caller waits for a reload.
+reloads a value after it has completed the flight with the old one, so no other caller waits for a reload. Loaders
+that wait can still deadlock: see `_deadlock`.
 """
 
 import contextlib
 import itertools
-import os
 import threading
-from collections.abc import Awaitable, Callable, Container, Iterable, Mapping, Sequence
-from contextvars import ContextVar
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
 
 from ._clock import monotonic
 from ._cluster import PATIENT_TIMEOUTS, PENDING, STALE_SECONDS, Cluster, Leases, log, marker_of, token_of
 from ._codec import Codec, Unreadable
+from ._deadlock import Flight, FlightTable, Load, Wait, has_permit, outer_loads
 from ._format import has_stamp
 from ._glob import as_prefix, matches
 from ._interruption import interruption, raise_interruption
 from ._near import Bypass, NearCache
 from ._outage import DELETE_MATCHING
 from ._process import Encoded, Process
-from ._resp import Reply
-from ._runtime import Runtime, Signal
+from ._resp import Command, Reply
+from ._runtime import Runtime
 from ._settings import Lifetime, Settings
 from .errors import Error, Overloaded, WrongServer
 
@@ -47,26 +47,6 @@ NESTED_LOADS_MAX = 32
 # The leases of a slot have no room for a longer key.
 KEY_BYTES_MAX = 448 << 10
 
-# True inside a loader that has a permit. Nested loads share it; otherwise they could wait for each other.
-_has_permit = ContextVar("has_permit", default=False)
-
-
-class Flight:
-    __slots__ = ("deadline", "error", "is_hit", "is_uncached", "read_at", "signals", "stored")
-
-    def __init__(self, deadline: float) -> None:
-        self.deadline = deadline
-        """Others take over after this time, because a loader cannot be interrupted."""
-        self.signals: dict[int, Signal] = {}
-        """By the tick of each waiting call."""
-        self.stored: bytes | None = None
-        self.error: Exception | None = None
-        self.is_hit = False
-        self.is_uncached = False
-        """The result cannot be copied, so each waiting caller loads its own."""
-        self.read_at = -1
-        """Callers with a lower tick may use `stored`."""
-
 
 @dataclass(slots=True)
 class Call:
@@ -84,24 +64,13 @@ class Call:
     values: dict[bytes, Any]
     asked_at: float = 0.0
     """The start of the last lookup."""
+    deadlocked: Mapping[bytes, bytes | None] | None = None
+    """The last result of `Wait.deadlocked`."""
 
     def hand_over(self, tokens: dict[bytes, bytes]) -> dict[bytes, bytes]:
         for name in tokens:
             self.held.pop(name, None)
         return tokens
-
-
-@dataclass(frozen=True, slots=True)
-class OuterLoad:
-    """A load whose loader has led to the running code."""
-
-    pid: int
-    databases: frozenset[tuple[str, int]]
-    names: Container[bytes]
-    """Those that wait for the loader. It is emptied, because a task that the loader starts may outlive it."""
-
-
-_outer_loads = ContextVar[tuple[OuterLoad, ...]]("outer_loads", default=())
 
 
 class Core:
@@ -115,8 +84,11 @@ class Core:
         self.pending = process.pending
         self._settings = settings
         self.runtime = runtime
+        self.grace_seconds = settings.lease + PATIENT_TIMEOUTS * settings.timeout
+        """The time for work that no caller waits for."""
         self._lock = threading.Lock()
         self._flights: dict[bytes, Flight] = {}
+        self._table = FlightTable(self._flights, settings.databases, runtime.scope)
         self._reloads: set[Leases] = set()
         # Orders events exactly, unlike a clock.
         self._ticks = itertools.count()
@@ -157,11 +129,17 @@ class Core:
         return values
 
     async def store(self, values: Encoded, lifetime: Lifetime) -> None:
-        try:
+        """A write whose caller is gone is never repeated. Unless it is confirmed, the old values are removed."""
+
+        async def write() -> None:
             if values.rejected:
-                await self.delete(values.rejected)
-            self._detach(values.stored)
+                await self.cluster.invalidate([(b"DEL", name) for name in values.rejected])
             await self.cluster.store(values.stored, lifetime)
+
+        names = [*values.rejected, *values.stored]
+        self._detach(names)
+        try:
+            await self.runtime.shield(write(), lambda: self.cluster.delete_later(names))
         except Error:
             if values.error is None:
                 raise
@@ -170,14 +148,14 @@ class Core:
 
     async def delete(self, names: Sequence[bytes]) -> int:
         self._detach(names)
-        return sum(await self.cluster.invalidate([(b"DEL", name) for name in names]))
+        return sum(await self._invalidate([(b"DEL", name) for name in names]))
 
     async def invalidate_tags(self, tags: Iterable[bytes]) -> None:
-        await self.cluster.invalidate([(b"HOARD.INVALIDATE", b"TAG", tag) for tag in tags])
+        await self._invalidate([(b"HOARD.INVALIDATE", b"TAG", tag) for tag in tags])
 
     async def clear(self) -> None:
         self._detach(self._flights.copy())
-        await self.cluster.invalidate([(b"HOARD.INVALIDATE", b"PREFIX", self._settings.prefix)])
+        await self._invalidate([(b"HOARD.INVALIDATE", b"PREFIX", self._settings.prefix)])
 
     async def delete_matching(self, pattern: bytes) -> int:
         """Only a prefix also voids the loads of other processes: a scan does not find a key that is being loaded."""
@@ -185,11 +163,16 @@ class Core:
         loading, prefix = [name for name in names if matches(pattern, name)], as_prefix(pattern)
         self._detach(loading)
         command = (b"HOARD.INVALIDATE", b"PREFIX", prefix) if prefix else (DELETE_MATCHING, pattern)
-        return sum(await self.cluster.invalidate([*((b"DEL", name) for name in loading), command]))
+        return sum(await self._invalidate([*((b"DEL", name) for name in loading), command]))
+
+    async def _invalidate(self, commands: Sequence[Command]) -> list[Reply]:
+        return await self.runtime.shield(
+            self.cluster.invalidate(commands), lambda: self.cluster.invalidate_later(commands)
+        )
 
     async def close(self) -> None:
         # First, because a removal that is cancelled becomes pending.
-        await self.runtime.stop(self._settings.lease + PATIENT_TIMEOUTS * self._settings.timeout)
+        await self.runtime.stop(self.grace_seconds)
         await self.cluster.close()
 
     async def get_or_load(
@@ -198,12 +181,13 @@ class Core:
         """Returns a value or None for each of the names, which must differ. With `prefers_stored`, a value that was
         stored during the load replaces the result of the loader."""
         call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored, {}, {}, {}, {})
+        requested = names
         alone = []
         for name in names:
             if len(name) > KEY_BYTES_MAX:
                 self._warn_of_long_key(name, codec)
                 alone.append(name)
-            elif _outer_loads.get() and self._is_nested(name):
+            elif outer_loads.get() and self._is_nested(name):
                 alone.append(name)
         if alone:
             await self._load_alone(call, alone)
@@ -226,7 +210,7 @@ class Core:
                     self._land(call, name)
             if not joined:
                 break
-            names = [name for name, flight in joined.items() if not await self._follow(call, name, flight)]
+            names = await self._follow(call, joined, set(requested))
             if names and (alone := [name for name in names if joined[name].is_uncached]):
                 await self._load_alone(call, alone)
                 names = [name for name in names if name not in call.values]
@@ -241,8 +225,7 @@ class Core:
 
     def _is_nested(self, name: bytes) -> bool:
         """Returns true if a load of the key waits for the running code. Only the outermost load has the lease."""
-        pid, databases = os.getpid(), self._settings.databases
-        count = sum(name in it.names for it in _outer_loads.get() if it.pid == pid and it.databases & databases)
+        count = sum(name in it.names for it in outer_loads.get() if it.table.has_same_keys(self._table))
         if count > NESTED_LOADS_MAX:
             raise RecursionError(f"a loader of the cache {self._settings.name} keeps asking for its own key")
         return count > 0
@@ -281,27 +264,50 @@ class Core:
                 flight = self._flights.get(name)
                 if flight is None or now >= flight.deadline:
                     call.flights[name] = self._flights[name] = Flight(deadline)
+                elif call.deadlocked and name in call.deadlocked:
+                    call.flights[name] = Flight(deadline)
                 else:
                     flight.signals[call.tick] = self.runtime.signal()
                     joined[name] = flight
         return joined
 
     def _land(self, call: Call, name: bytes) -> None:
-        flight = call.flights[name]
+        self._end_flight(name, call.flights[name])
+        del call.flights[name]
+
+    def _end_flight(self, name: bytes, flight: Flight) -> None:
         with self._lock:
             if self._flights.get(name) is flight:
                 del self._flights[name]
         for signal in flight.signals.values():
             signal.set()
-        del call.flights[name]
 
-    async def _follow(self, call: Call, name: bytes, flight: Flight) -> bool:
-        """Waits for the flight of another caller. Returns true if its result may be used."""
-        if not await flight.signals[call.tick].wait(flight.deadline - monotonic()):
-            return False
-        if flight.error:
-            raise flight.error
-        return call.tick < flight.read_at and self._accept(call, name, flight.stored, flight.is_hit)
+    async def _follow(self, call: Call, joined: dict[bytes, Flight], requested: set[bytes]) -> list[bytes]:
+        """Waits for the flights of other callers. Returns the names that still have no result."""
+        call.deadlocked = None
+        wait = Wait(self._table, joined)
+        with wait:
+            # Mostly, only a loader is part of a deadlock from the start.
+            if outer_loads.get():
+                call.deadlocked = wait.deadlocked()
+            for name, flight in joined.items():
+                if not await self._wait_for_flight(call, flight, wait):
+                    continue
+                if flight.failure and requested.issuperset(flight.failure[1]):
+                    raise flight.failure[0]
+                if call.tick < flight.read_at:
+                    self._accept(call, name, flight.stored, flight.is_hit)
+        return [name for name in joined if name not in call.values]
+
+    async def _wait_for_flight(self, call: Call, flight: Flight, wait: Wait) -> bool:
+        """Returns true if it has ended."""
+        while not call.deadlocked:
+            if await flight.signals[call.tick].wait(min(flight.deadline - monotonic(), flight.check_seconds())):
+                return True
+            if monotonic() >= flight.deadline:
+                break
+            call.deadlocked = wait.deadlocked()
+        return False
 
     def _accept(self, call: Call, name: bytes, stored: bytes | None, is_hit: bool) -> bool:
         """Each caller decodes its own copy. Returns false if that fails."""
@@ -339,7 +345,10 @@ class Core:
                 await self._reload(call, self._leases(call, stale))
             if not call.flights:
                 return
-            await self.runtime.sleep(pause)
+            wait = Wait(self._table, call.flights)
+            with wait:
+                await self.runtime.sleep(pause)
+                call.deadlocked = wait.deadlocked()
             pause = min(2 * pause, POLL_SECONDS_MAX)
 
     def _land_hit(self, call: Call, name: bytes, reply: Reply, read_at: int) -> bool:
@@ -355,6 +364,7 @@ class Core:
 
     async def _handle_misses(self, call: Call, replies: dict[bytes, Reply]) -> None:
         granted, unleased, unreadable = {}, [], []
+        deadlocked = {}
         has_given_up = monotonic() - call.started_at > WAIT_LEASES_MAX * self._settings.lease
         # The lease may belong to the call that this one has interrupted.
         has_given_up |= isinstance(self.near, Bypass)
@@ -369,34 +379,51 @@ class Core:
                 unleased.append(name)
             elif reply[0] in (b"value", b"stale"):
                 unreadable.append(name)
+            elif call.deadlocked and name in call.deadlocked:
+                deadlocked[name] = call.deadlocked[name]
         if unreadable:
             # The cluster grants no lease while it has a value.
             try:
                 await self.cluster.invalidate([(b"DEL", name) for name in unreadable])
             except Error:
                 unleased += unreadable
+        leases = self._leases(call, granted)
+        # The first fill wins. These leases also precede this load, so each later invalidation voids its result.
+        shared = {name: token for name, token in deadlocked.items() if token}
+        overtaken = {name: flight for name in shared if (flight := self._flights.get(name))}
+        leases.tokens |= shared
         if unleased:
-            await self._load_degraded(call, self._leases(call, granted), unleased)
-        elif granted:
-            await self._load(call, self._leases(call, granted), list(granted))
+            await self._load_degraded(call, leases, [*granted, *deadlocked, *unleased])
+        elif granted or deadlocked:
+            await self._load(call, leases, [*granted, *deadlocked])
+        for name, flight in overtaken.items():
+            self._end_flight(name, flight)
 
-    async def _load_degraded(self, call: Call, leases: Leases, unleased: list[bytes]) -> None:
+    async def _acquire_permit(self, call: Call) -> bool:
+        for flight in call.flights.values():
+            flight.needs_permit = True
+        is_acquired = await self._permits.acquire(self._settings.lease)
+        for flight in call.flights.values():
+            flight.needs_permit = False
+        return is_acquired
+
+    async def _load_degraded(self, call: Call, leases: Leases, names: list[bytes]) -> None:
         """Loads values that are not cached, because no invalidation would reach them."""
-        needs_permit = not _has_permit.get()
-        if needs_permit and not await self._permits.acquire(self._settings.lease):
+        needs_permit = not has_permit.get()
+        if needs_permit and not await self._acquire_permit(call):
             count = self._settings.degraded_loads_max
             error = Overloaded(f"the cluster is unavailable, and none of the {count} running loaders finished in time")
-            for name in unleased:
-                call.flights[name].error = error
+            for name in names - leases.tokens.keys():
+                call.flights[name].failure = error, ()
             raise error
-        restore = _has_permit.set(True)
+        restore = has_permit.set(True)
         try:
             self.stats.degraded_loads += 1
-            await self._load(call, leases, [*leases.tokens, *unleased])
+            await self._load(call, leases, names)
         finally:
             if needs_permit:
                 self._permits.release()
-            _has_permit.reset(restore)
+            has_permit.reset(restore)
 
     async def _load(self, call: Call, leases: Leases, names: list[bytes]) -> None:
         loaded_at = next(self._ticks)
@@ -407,7 +434,7 @@ class Core:
             self.stats.misses += len(names)
             if isinstance(error, Exception) and interruption(error) is None:
                 for name in names:
-                    call.flights[name].error = error
+                    call.flights[name].failure = error, names
             raise
         finally:
             self.process.late.forget(leases)
@@ -432,15 +459,23 @@ class Core:
     async def _run_loader(self, call: Call, names: list[bytes]) -> dict[bytes, bytes | None]:
         """Adds the results to the call. Returns the bytes of those that can be cached."""
         self.stats.loads += 1
-        outer = _outer_loads.get()
+        outer, load = outer_loads.get(), Load(self._table, call.flights, call.held, self.runtime.stack())
         try:
-            _outer_loads.set((*outer, OuterLoad(os.getpid(), self._settings.databases, call.flights)))
+            outer_loads.set((*outer, load))
+            for flight in call.flights.values():
+                flight.load = load
             values = await call.loader(names)
-        except Exception:
-            self.stats.load_failures += 1
+        except BaseException as error:
+            self.stats.load_failures += isinstance(error, Exception)
+            if interruption(error) is not None:
+                self.process.record_cancelled_load(names, call.codec, error)
             raise
         finally:
-            _outer_loads.set(outer)
+            outer_loads.set(outer)
+            load.end()
+            for flight in call.flights.values():
+                flight.load = None
+        self.process.record_completed_load(names)
         stored = self.process.encode_loaded(values, call.codec)
         call.values.update(values)
         return stored
@@ -469,10 +504,10 @@ class Core:
             log.warning("cache %s: a reload failed; the old value is served", self._settings.name, exc_info=True)
             self.runtime.spawn(self._release_after_pause(call.hand_over(leases.tokens)))
             return
-        await self._fill(call, leases, stored)
         if outdated := [name for name in leases.tokens if name not in stored]:
             with contextlib.suppress(Error):
                 await self.delete(outdated)
+        await self._fill(call, leases, stored)
 
     async def _release_after_pause(self, tokens: dict[bytes, bytes]) -> None:
         """Meanwhile the leases keep all processes from calling a failing source again."""

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from types import FunctionType, MethodType
 from typing import Any
 
-from ._functions import FunctionKeys
+from ._functions import FunctionKeys, signature_of
 from ._interruption import raise_interruption
 
 
@@ -31,7 +31,7 @@ class Invalidation:
         self._keys = keys
         self._delete = delete
         self._class_name = getattr(function, "__qualname__", "").rpartition(".")[0]
-        self._first = next(iter(inspect.signature(function).parameters), "")
+        self._first = next(iter(signature_of(function).parameters), "")
         is_in_class = bool(self._class_name) and not self._class_name.endswith("<locals>")
         self.is_method = (is_in_class and not inspect.ismethod(function)) or self._first == "self"
         self._needs_object = is_in_class and self._first in ("self", "cls")
@@ -86,19 +86,20 @@ class Invalidation:
 
 
 class Method:
-    __slots__ = ("__dict__", "__weakref__", "_call", "_invalidation")
+    __slots__ = ("__dict__", "__weakref__", "_call", "_direct", "_invalidation")
     __class__ = FunctionType  # type: ignore[assignment]
 
     def __init__(self, call: Callable[..., Any], invalidation: Invalidation) -> None:
         self._call = call
         self._invalidation = invalidation
+        self._direct = invalidation.function(is_direct=True)
         self.__dict__.update(call.__dict__, __doc__=call.__doc__, __module__=call.__module__)
 
     @property
     def invalidate(self) -> Any:
         """Other decorators do not get this one: they copy that of `__dict__`."""
         copied = self.__dict__["invalidate"]
-        return self._invalidation.function(is_direct=True) if copied is vars(self._call)["invalidate"] else copied
+        return self._direct if copied is vars(self._call)["invalidate"] else copied
 
     @invalidate.setter
     def invalidate(self, replacement: Any) -> None:
@@ -131,7 +132,7 @@ class BoundMethod:
         self.__self__ = instance
 
     def __getattr__(self, name: str) -> Any:
-        if name == "invalidate":
+        if name == "invalidate" and self.__func__.invalidate is self.__func__._direct:
             return self.__func__._invalidation.function(self.__self__)
         return getattr(self.__func__, name)
 

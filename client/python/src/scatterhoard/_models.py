@@ -6,8 +6,10 @@ pydantic is never imported here: a program that has a model has imported it.
 import functools
 import inspect
 import json
+import logging
 import sys
 import typing
+import weakref
 from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable
 from types import GenericAlias
@@ -16,6 +18,8 @@ from typing import Any
 import msgspec
 
 from ._clock import real_class
+
+_warned = weakref.WeakSet[type]()
 
 
 def is_model(kind: Any) -> bool:
@@ -38,6 +42,62 @@ def _calls_function(schema: Any) -> bool:
     marks = "function", "post_init", "custom_init", "serialization_exclude"
     parts = [it for name, it in schema.items() if name != "serialization"]
     return any(schema.get(it) for it in marks) or _calls_function(parts)
+
+
+def warn_of_hidden_data(value: Any, decoded: Any) -> None:
+    """For a model with a patch. Warns once if the patch has data that `model_dump` would not show."""
+    kind: Any = type(value)
+    if kind in _warned:
+        return
+    excluded, serialized = _hidden_fields(kind)
+    names = [name for name, field in excluded if getattr(value, name, None) not in (None, field.default)]
+    for name in *serialized, *getattr(kind, "__private_attributes__", ()):
+        if getattr(value, name, None) not in (None, getattr(decoded, name, None)):
+            names.append(name)
+    if names:
+        _warned.add(kind)
+        logging.getLogger("scatterhoard").warning(
+            "a cached %s is stored with data that its serialization hides (%s); to keep that out of the cache, "
+            "cache a model without it, or the result of model_dump",
+            kind.__qualname__,
+            ", ".join(dict.fromkeys(names)),
+        )
+
+
+@functools.lru_cache(maxsize=1024)
+def _hidden_fields(kind: Any) -> tuple[list[tuple[str, Any]], list[str]]:
+    """Returns the excluded fields, and the names of those that a serializer may change."""
+    fields = getattr(kind, "__pydantic_fields__", None) or getattr(kind, "model_fields", {})
+    excluded = [(name, it) for name, it in fields.items() if it.exclude]
+    return excluded, list(fields) if _has_serializer(kind.__pydantic_core_schema__) else []
+
+
+def _has_serializer(schema: Any) -> bool:
+    if not isinstance(schema, dict):
+        return isinstance(schema, list | tuple) and any(map(_has_serializer, schema))
+    return bool(schema.get("serialization") or schema.get("serialization_exclude_if")) or _has_serializer(
+        list(schema.values())
+    )
+
+
+def declared_state(decoded: Any, restored: dict[str, Any]) -> dict[str, Any]:
+    """Limits the restored internals of a model to those that the class of the reader allows."""
+    extra, private = decoded.__pydantic_extra__, decoded.__pydantic_private__
+    state: dict[str, Any] = {}
+    if "__pydantic_extra__" in restored:
+        if extra is not None and restored["__pydantic_extra__"] is not None:
+            extra = restored["__pydantic_extra__"]
+        state["__pydantic_extra__"] = extra
+    if "__pydantic_private__" in restored:
+        if private is not None:
+            known = decoded.__private_attributes__.keys() | private.keys()
+            private = private | {
+                name: it for name, it in (restored["__pydantic_private__"] or {}).items() if name in known
+            }
+        state["__pydantic_private__"] = private
+    if names := restored.get("__pydantic_fields_set__"):
+        state["__pydantic_fields_set__"] = names & {*vars(decoded), *restored, *(extra or ())}
+    return state
 
 
 def to_plain(value: Any) -> Any:

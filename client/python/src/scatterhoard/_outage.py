@@ -4,6 +4,7 @@ import itertools
 import os
 import threading
 import weakref
+from asyncio import AbstractEventLoop
 from collections.abc import Iterable
 
 from ._glob import matches
@@ -57,6 +58,9 @@ class PendingInvalidations:
     def __init__(self, count_max: int, databases: frozenset[tuple[str, int]] = frozenset()) -> None:
         self.numbers: dict[Command, int] = {}
         """A command gets a new number when it is added again: an attempt in flight may precede that change."""
+        self.loop: AbstractEventLoop | None = None
+        """The last one that has started to retry. One thread watches it."""
+        self.watching_loop = threading.Lock()
         # For readers, which take no lock: a command that moves to the end is briefly missing from `numbers`.
         self._deletes: set[Command] = set()
         self._broad: set[Command] = set()
@@ -128,5 +132,8 @@ class PendingInvalidations:
 def _covers(command: Command, name: bytes) -> bool:
     if command[0] == DELETE_MATCHING:
         return matches(command[1], name)
+    if command[0] == b"EVAL":
+        # The release of a lock.
+        return command[3] == name
     # Only the cluster knows the tags of a value, so a tag covers all keys.
     return command[1] == b"TAG" or name.startswith(command[2])

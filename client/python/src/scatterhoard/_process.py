@@ -1,6 +1,7 @@
 """The state of a cache that all threads and event loops of a process share."""
 
-from collections.abc import Hashable, Mapping
+from asyncio import CancelledError
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ._cluster import log
@@ -14,6 +15,8 @@ from ._stats import Stats
 
 # Beyond this, warnings are repeated. Programs can create any number of types.
 WARNINGS_COUNT_MAX = 1000
+# Beyond this, the keys of cancelled loads are forgotten.
+CANCELLED_COUNT_MAX = 10_000
 
 
 class Encoded(NamedTuple):
@@ -30,12 +33,29 @@ class Process:
         self.late = LateLoads(settings)
         self._name = settings.name
         self._warned: set[Hashable] = set()
+        self._loads_in_background = settings.background_load
+        # The hashes of the names whose last load was cancelled.
+        self._cancelled: set[int] = set()
 
     def warn_once(self, topic: Hashable, message: str) -> None:
         if topic not in self._warned:
             if len(self._warned) < WARNINGS_COUNT_MAX:
                 self._warned.add(topic)
             log.warning("cache %s: %s", self._name, message)
+
+    def record_cancelled_load(self, names: Sequence[bytes], codec: Codec, error: BaseException) -> None:
+        if not self._cancelled.isdisjoint(map(hash, names)):
+            advice = "give its callers more time"
+            if isinstance(error, CancelledError):
+                advice += ", or raise `lease`" if self._loads_in_background else ", or set background_load=True"
+            message = f"{codec.subject} is not cached: the loads of its key are repeatedly cancelled; {advice}"
+            self.warn_once((codec.subject, "cancelled"), message)
+        if len(self._cancelled) > CANCELLED_COUNT_MAX:
+            self._cancelled.clear()
+        self._cancelled.update(map(hash, names))
+
+    def record_completed_load(self, names: Sequence[bytes]) -> None:
+        self._cancelled.difference_update(map(hash, names))
 
     def encode_written(self, values: Mapping[bytes, Any], codec: Codec) -> Encoded:
         stored, failure = {}, None

@@ -35,6 +35,10 @@ class NotLoggedIn(NotDone):
     """The server does not accept the credentials."""
 
 
+class TooLarge(Refused):
+    """An argument exceeds `--max-value`. The node executes no later command of this connection."""
+
+
 class _Incomplete(Exception):
     """Its argument is the minimum length of the data."""
 
@@ -119,4 +123,6 @@ def _error(text: str) -> Error:
         return NotLoggedIn(rest)
     if code in TRANSIENT_CODES or rest.startswith("max number of clients"):
         return NotDone(text)
+    if rest.startswith("Protocol error: invalid bulk length"):
+        return TooLarge(rest)
     return PermissionDenied(rest) if code == "NOPERM" else Refused(rest if code == "ERR" else text)

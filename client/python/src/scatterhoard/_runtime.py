@@ -10,6 +10,7 @@ from typing import Any, Protocol, Self, TypeVar
 
 from ._address import Address
 from ._resp import Command, Reply
+from ._stacks import Stack
 
 T = TypeVar("T")
 
@@ -83,6 +84,9 @@ class Runtime(Protocol):
     def gets_signals(self) -> bool:
         """Returns true if a signal handler may end the running call at any point."""
 
+    def stack(self) -> Stack:
+        """Returns that of the running call."""
+
     async def connect(self, address: Address, timeout: float) -> Connection:
         """Raises `NotDone` or `WrongServer`."""
 
@@ -92,8 +96,9 @@ class Runtime(Protocol):
 
     async def sleep(self, seconds: float) -> None: ...
 
-    async def shield(self, work: Coroutine[Any, Any, T]) -> T:
-        """Runs work that continues if the calling task is cancelled."""
+    async def shield(self, work: Coroutine[Any, Any, T], on_lost: Callable[[], None] = lambda: None) -> T:
+        """Runs work that continues if the calling task is cancelled. Calls `on_lost` if the work is interrupted itself,
+        even before it starts, or if it fails and no caller gets the error."""
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
         """Runs work of the library in the background. Returns false if it cannot."""

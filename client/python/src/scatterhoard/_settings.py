@@ -21,6 +21,8 @@ Tags: TypeAlias = Iterable[str | bytes]
 TAGS_COUNT_MAX = 32
 LEASE_SECONDS_MAX = 600
 
+NOT_FOUND_SECONDS = 60
+
 
 class Options(TypedDict, total=False):
     """Keyword arguments of a cache. Times are seconds, or `timedelta`."""
@@ -31,9 +33,12 @@ class Options(TypedDict, total=False):
     """Age from which one caller reloads a value, while the others get the old one. Default: None."""
     background_reload: bool
     """Reloads run in another thread or task, and no caller waits. Only for loaders that use nothing of their caller,
-    such as its database session or its thread's language. Default: False."""
+    such as its database session or its thread's language. Default: `background_load`."""
+    background_load: bool
+    """The loaders of `AsyncCache` run in their own tasks, which continue if the caller is cancelled. Only for loaders
+    that use nothing of their caller. Default: False."""
     not_found_ttl: Seconds
-    """Time to live of the information that a loader returned None. Default: 60."""
+    """Time to live of the information that a loader returned None. Default: 60, or `ttl` if that is less."""
     jitter: float
     """Each time to live is randomly shorter by up to this fraction. Default: 0.1."""
     near_bytes: int
@@ -68,7 +73,8 @@ class Lifetime:
 
     ttl: float | None
     soft_ttl: float | None
-    not_found_ttl: float
+    not_found_ttl: float | None
+    """None: the default, which depends on `ttl`."""
     jitter: float
     tags: Sequence[bytes]
 
@@ -77,7 +83,8 @@ class Lifetime:
         # One random number for both deadlines keeps their ratio.
         factor = 1 - self.jitter * random.random()
         if stored is None:
-            arguments = [b"", b"NEGATIVE", b"PX", milliseconds(self.not_found_ttl * factor)]
+            seconds = self.not_found_ttl or min(NOT_FOUND_SECONDS, self.ttl or math.inf)
+            arguments = [b"", b"NEGATIVE", b"PX", milliseconds(seconds * factor)]
         else:
             arguments = [stored]
             if self.ttl is not None:
@@ -106,9 +113,8 @@ class Settings:
         self.databases = frozenset((address.label, address.database) for address in self.addresses)
         """Caches that have one of these in common have the same keys."""
         self.codec = options.get("codec", "msgpack")
-        self.background_reload = options.get("background_reload", False)
-        if not isinstance(self.background_reload, bool):
-            raise TypeError(f"background_reload must be True or False, not {self.background_reload!r}")
+        self.background_load = _flag("background_load", options.get("background_load", False))
+        self.background_reload = _flag("background_reload", options.get("background_reload", self.background_load))
         self.near_bytes = _count("near_bytes", options.get("near_bytes", 0), 0)
         self.max_staleness = _seconds("max_staleness", options.get("max_staleness", 0.2))
         self.lease = _seconds("lease", options.get("lease", 12))
@@ -120,7 +126,7 @@ class Settings:
         self._default = Lifetime(
             ttl=_deadline("ttl", options.get("ttl", 600), None),
             soft_ttl=_deadline("soft_ttl", options.get("soft_ttl"), None),
-            not_found_ttl=_seconds("not_found_ttl", options.get("not_found_ttl", 60)),
+            not_found_ttl=_seconds("not_found_ttl", options["not_found_ttl"]) if "not_found_ttl" in options else None,
             jitter=options.get("jitter", 0.1),
             tags=(),
         )
@@ -182,3 +188,9 @@ def _count(name: str, count: int, count_min: int) -> int:
     if not isinstance(count, int) or count < count_min:
         raise ValueError(f"{name} must be an integer of at least {count_min}, not {count!r}")
     return count
+
+
+def _flag(name: str, flag: bool) -> bool:
+    if not isinstance(flag, bool):
+        raise TypeError(f"{name} must be True or False, not {flag!r}")
+    return flag

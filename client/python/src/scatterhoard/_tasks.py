@@ -13,6 +13,7 @@ from ._clock import may_be_frozen
 from ._interruption import raise_interruption
 from ._resp import Command, Parser, Reply, pack
 from ._runtime import LoaderCall
+from ._stacks import Stack
 from .errors import InDoubt, WrongServer
 
 T = TypeVar("T")
@@ -103,7 +104,7 @@ async def _close_at_end(transport: asyncio.Transport) -> AsyncGenerator[None, No
         _close(transport)
 
 
-def _call_later(seconds: float, callback: Callable[[], None]) -> asyncio.TimerHandle | threading.Timer:
+def _call_later(seconds: float, callback: Callable[[], object]) -> asyncio.TimerHandle | threading.Timer:
     loop = asyncio.get_running_loop()
     if not may_be_frozen():
         return loop.call_later(seconds, callback)
@@ -180,6 +181,9 @@ class Tasks:
     def gets_signals(self) -> bool:
         return False
 
+    def stack(self) -> Stack:
+        return Stack(asyncio.current_task())
+
     async def connect(self, address: Address, timeout: float) -> Connection:
         options, opened = address.options, []
         if options.get("ssl_validate_ocsp"):
@@ -211,12 +215,32 @@ class Tasks:
     async def sleep(self, seconds: float) -> None:
         await Signal().wait(seconds)
 
-    async def shield(self, work: Coroutine[Any, Any, T]) -> T:
+    async def shield(self, work: Coroutine[Any, Any, T], on_lost: Callable[[], None] = lambda: None) -> T:
+        def check(task: asyncio.Task[T]) -> None:
+            if task.cancelled() or task.exception():
+                on_lost()
+
+        return await self._run_in_task(work, lambda task: task.add_done_callback(check))
+
+    async def shield_load(self, work: Coroutine[Any, Any, T], grace_seconds: float) -> T:
+        """Like `run`, in a task that outlives a cancelled caller by at most this time."""
+
+        def limit(task: asyncio.Task[T]) -> None:
+            timer = _call_later(grace_seconds, task.cancel)
+            task.add_done_callback(lambda _: timer.cancel())
+
+        return await self._run_in_task(_await(lambda: run(work)), limit)
+
+    async def _run_in_task(self, work: Coroutine[Any, Any, T], on_cancel: Callable[[asyncio.Task[T]], None]) -> T:
         task = _keep(self.scope.create_task(work), self._promised)
         # After a cancellation, nobody else retrieves the exception.
         task.add_done_callback(lambda it: it.cancelled() or it.exception())
-        await asyncio.wait([task])
-        return task.result()
+        try:
+            await asyncio.wait([task])
+            return task.result()
+        except asyncio.CancelledError:
+            on_cancel(task)
+            raise
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
         if self.scope.is_closed():

@@ -16,9 +16,10 @@ from redis import RedisError
 
 from ._address import Address
 from ._clock import monotonic
-from ._interruption import raise_interruption
+from ._interruption import interruption, raise_interruption
 from ._resp import Command, Parser, Reply, pack
 from ._runtime import LoaderCall
+from ._stacks import Stack
 from .errors import InDoubt
 
 T = TypeVar("T")
@@ -206,6 +207,9 @@ class Threads:
     def gets_signals(self) -> bool:
         return threading.get_ident() == self._main_thread
 
+    def stack(self) -> Stack:
+        return Stack()
+
     async def connect(self, address: Address, timeout: float) -> Connection:
         try:
             return Connection(_open(address, timeout), address.label)
@@ -222,8 +226,13 @@ class Threads:
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    async def shield(self, work: Coroutine[Any, Any, T]) -> T:
-        return await work
+    async def shield(self, work: Coroutine[Any, Any, T], on_lost: Callable[[], None] = lambda: None) -> T:
+        try:
+            return await work
+        except BaseException as error:
+            if interruption(error) is not None:
+                on_lost()
+            raise
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
         # `Thread.start` waits, so the timeout of a greenlet could end it in the middle of a turn.

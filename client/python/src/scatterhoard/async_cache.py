@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, overload
 
-from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, load_many, load_one
+from ._base import BaseCache, Batch, Decoration, FunctionTags, K, V, decorate_now_or_later, load_one
 from ._codec import Codec, CodecName, CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
@@ -23,8 +23,9 @@ Async: TypeAlias = Coroutine[Any, Any, R]
 class AsyncCache(BaseCache[V]):
     """Like `Cache`, which documents the methods. Loaders are async.
 
-    A loader runs in the task of its caller. If that is cancelled, a waiting caller loads instead. A write or an
-    invalidation that is cancelled continues in the background. Each event loop has its own connection and near cache.
+    A loader runs in the task of its caller, unless `background_load` is set. If that task is cancelled, a waiting
+    caller loads instead. A write or an invalidation that is cancelled continues in the background. Each event loop has
+    its own connection and near cache.
     """
 
     @overload
@@ -37,6 +38,8 @@ class AsyncCache(BaseCache[V]):
 
     def __init__(self, urls: str | Sequence[str], name: str, *, type: Any = None, **options: Unpack[Options]) -> None:
         super().__init__(urls, name, type, options)
+
+    def _attach(self) -> None:
         self._last: tuple[asyncio.AbstractEventLoop, Core] | None = None
 
     async def get(self, key: Key) -> V | None:
@@ -45,11 +48,11 @@ class AsyncCache(BaseCache[V]):
         return (await self._core().get([name], self._codec)).get(name) if value is ... else value
 
     async def get_many(self, keys: Iterable[K]) -> dict[K, V]:
-        names, core = self._names(keys), self._core()
-        values = core.get_near_many(names, self._codec)
-        if missing := [name for name in names if name not in values]:
+        batch, core = Batch(self, keys), self._core()
+        values = core.get_near_many(batch.names, self._codec)
+        if missing := [name for name in batch.names if name not in values]:
             values |= await core.get(missing, self._codec)
-        return by_key(names, values)
+        return batch.by_key(values)
 
     async def get_or_load(
         self, key: Key, loader: Callable[[], Awaitable[R]], *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()
@@ -58,7 +61,7 @@ class AsyncCache(BaseCache[V]):
         value: R = self._get_near(name, self._codec)
         if value is ...:
             lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
-            value = (await run(self._core().get_or_load([name], load_one(loader), self._codec, lifetime)))[name]
+            value = (await self._run(self._core().get_or_load([name], load_one(loader), self._codec, lifetime)))[name]
         return value
 
     async def get_or_load_many(
@@ -70,13 +73,13 @@ class AsyncCache(BaseCache[V]):
         soft_ttl: Ttl = ...,
         tags: Tags = (),
     ) -> dict[K, V]:
-        names, core = self._names(keys), self._core()
-        load = load_many(loader, names)
+        batch, core = Batch(self, keys), self._core()
+        load = batch.loader(loader)
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
-        values = core.get_near_many(names, self._codec)
-        if missing := [name for name in names if name not in values]:
-            values |= await run(core.get_or_load(missing, load, self._codec, lifetime))
-        return by_key(names, values)
+        values = core.get_near_many(batch.names, self._codec)
+        if missing := [name for name in batch.names if name not in values]:
+            values |= await self._run(core.get_or_load(missing, load, self._codec, lifetime))
+        return batch.by_key(values)
 
     async def set(self, key: Key, value: V | None, *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()) -> None:
         await self.set_many({key: value}, ttl=ttl, soft_ttl=soft_ttl, tags=tags)
@@ -85,19 +88,19 @@ class AsyncCache(BaseCache[V]):
         self, values: Mapping[K, V | None], *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()
     ) -> None:
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
-        await self._shield(self._core().store(self._encode_all(values), lifetime))
+        await self._core().store(self._encode_all(values), lifetime)
 
     async def delete(self, key: Key) -> bool:
         return await self.delete_many([key]) > 0
 
     async def delete_many(self, keys: Iterable[Key]) -> int:
-        return await self._shield(self._core().delete(list(self._names(keys))))
+        return await self._core().delete(list(Batch(self, keys).names))
 
     async def invalidate_tag(self, *tags: str | bytes) -> None:
-        await self._shield(self._core().invalidate_tags(encode_tags(tags)))
+        await self._core().invalidate_tags(encode_tags(tags))
 
     async def clear(self) -> None:
-        await self._shield(self._core().clear())
+        await self._core().clear()
 
     @overload
     def cached(self, function: Callable[P, Awaitable[R]], /) -> CachedFunction[P, Async[R], Async[bool]]: ...
@@ -145,7 +148,7 @@ class AsyncCache(BaseCache[V]):
                 value = self._get_near(name, codec)
                 if value is ...:
                     load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
-                    return (await run(self._core().get_or_load([name], load, codec, lifetime)))[name]
+                    return (await self._run(self._core().get_or_load([name], load, codec, lifetime)))[name]
                 return value
 
             return cast("CachedFunction[P, Async[R], Async[bool]]", decoration.complete(call, self._delete))
@@ -179,8 +182,11 @@ class AsyncCache(BaseCache[V]):
         self._last = loop, core
         return core
 
-    def _shield(self, work: Async[R]) -> Async[R]:
-        return self._core().runtime.shield(work)
+    def _run(self, work: Async[R]) -> Awaitable[R]:
+        if not self._settings.background_load:
+            return run(work)
+        core = self._core()
+        return cast(Tasks, core.runtime).shield_load(work, core.grace_seconds)
 
     async def _delete(self, names: list[bytes]) -> bool:
-        return await self._shield(self._core().delete(names)) > 0
+        return await self._core().delete(names) > 0

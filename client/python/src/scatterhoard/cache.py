@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
-from ._base import BaseCache, Decoration, FunctionTags, K, V, by_key, decorate_now_or_later, load_many, load_one
+from ._base import BaseCache, Batch, Decoration, FunctionTags, K, V, decorate_now_or_later, load_one
 from ._codec import CodecName, CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
@@ -39,6 +39,8 @@ class Cache(BaseCache[V]):
 
     def __init__(self, urls: str | Sequence[str], name: str, *, type: Any = None, **options: Unpack[Options]) -> None:
         super().__init__(urls, name, type, options)
+
+    def _attach(self) -> None:
         self._core()
 
     def get(self, key: Key) -> V | None:
@@ -49,10 +51,10 @@ class Cache(BaseCache[V]):
 
     def get_many(self, keys: Iterable[K]) -> dict[K, V]:
         """Returns the keys that have a value."""
-        names, core = self._names(keys), self._core()
-        values = core.get_near_many(names, self._codec)
-        values |= run(core.get([name for name in names if name not in values], self._codec))
-        return by_key(names, values)
+        batch, core = Batch(self, keys), self._core()
+        values = core.get_near_many(batch.names, self._codec)
+        values |= run(core.get([name for name in batch.names if name not in values], self._codec))
+        return batch.by_key(values)
 
     def get_or_load(
         self, key: Key, loader: Callable[[], R], *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()
@@ -81,13 +83,16 @@ class Cache(BaseCache[V]):
         soft_ttl: Ttl = ...,
         tags: Tags = (),
     ) -> dict[K, V]:
-        """Like `get_or_load`. The loader gets the keys to load, and leaves out those without a value."""
-        names, core = self._names(keys), self._core()
-        load = load_many(loader, names)
+        """Like `get_or_load`. The loader gets the keys to load, and leaves out those without a value. Its exception
+        reaches only the callers that have asked for all those keys."""
+        batch, core = Batch(self, keys), self._core()
+        load = batch.loader(loader)
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
-        values = core.get_near_many(names, self._codec)
-        values |= run(core.get_or_load([name for name in names if name not in values], load, self._codec, lifetime))
-        return by_key(names, values)
+        values = core.get_near_many(batch.names, self._codec)
+        values |= run(
+            core.get_or_load([name for name in batch.names if name not in values], load, self._codec, lifetime)
+        )
+        return batch.by_key(values)
 
     def set(self, key: Key, value: V | None, *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()) -> None:
         """Stores a value. After a change of the source use `delete`: two writers could reach the source and the
@@ -108,7 +113,7 @@ class Cache(BaseCache[V]):
 
     def delete_many(self, keys: Iterable[Key]) -> int:
         """Like `delete`. Returns the number of removed values."""
-        return run(self._core().delete(list(self._names(keys))))
+        return run(self._core().delete(list(Batch(self, keys).names)))
 
     def invalidate_tag(self, *tags: str | bytes) -> None:
         """Like `delete`, for the values with one of these tags in all caches of the database."""

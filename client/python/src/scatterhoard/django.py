@@ -6,8 +6,12 @@
 and `type`; its `name`, by default "django"; and `IGNORE_EXCEPTIONS`.
 """
 
+import asyncio
+import contextlib
+import contextvars
 import functools
 import re
+import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
@@ -23,6 +27,7 @@ from ._base import load_one
 from ._cluster import marker_of
 from ._codec import Codec
 from ._glob import escape
+from ._interruption import interruption
 from ._keys import encode_key
 from ._loading import Core
 from ._lock import Lock
@@ -35,6 +40,7 @@ from .cache import Cache
 from .errors import Error, PermissionDenied, Refused, Unavailable
 
 F = TypeVar("F", bound=Callable[..., Any])
+T = TypeVar("T")
 
 INTEGER = re.compile(rb"-?[0-9]{1,19}")
 OPTIONS = ["name", *(option for option in Options.__annotations__ if option != "ttl"), "IGNORE_EXCEPTIONS"]
@@ -43,6 +49,8 @@ STRICT_APPS = {"cachalot": "CACHALOT_CACHE", "django_ratelimit": "RATELIMIT_USE_
 
 # Django creates a backend for each thread and async context. They share the connection, the loads and the near cache.
 _caches: dict[str, Cache[Any]] = {}
+# A loop has only weak references to its tasks.
+_changes: set[asyncio.Task[Any]] = set()
 
 
 class CounterCodec(Codec):
@@ -76,6 +84,30 @@ def _if_ignored(result: Callable[[], Any]) -> Callable[[F], F]:
     return decorate
 
 
+async def _complete(change: Callable[[], T]) -> T:
+    """Like `sync_to_async`, which drops a call that is cancelled while its thread is busy. This makes it once."""
+    started = threading.Lock()
+
+    def once() -> Any:
+        return change() if started.acquire(blocking=False) else None
+
+    def without_caller() -> None:
+        with contextlib.suppress(Error):
+            once()
+
+    def check(task: asyncio.Task[T]) -> None:
+        _changes.discard(task)
+        # The event loop or the thread of the request has ended.
+        if (task.cancelled() or task.exception()) and not started.locked():
+            threading.Thread(target=contextvars.copy_context().run, args=[without_caller], daemon=False).start()
+
+    task: asyncio.Task[T] = asyncio.create_task(sync_to_async(once)())
+    _changes.add(task)
+    task.add_done_callback(check)
+    await asyncio.wait([task])
+    return task.result()
+
+
 def _strict_users(params: dict[str, Any]) -> list[str]:
     """Returns the parts of the site that use this cache, and must not read old values."""
     if not settings.configured:
@@ -97,7 +129,8 @@ class ScatterhoardCache(BaseCache):
         # Options of all backends, which do not apply to this one.
         options.pop("MAX_ENTRIES", None)
         options.pop("CULL_FREQUENCY", None)
-        self._ignores_errors = options.pop("IGNORE_EXCEPTIONS", False)
+        site_ignores_errors = settings.configured and getattr(settings, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False)
+        self._ignores_errors = options.pop("IGNORE_EXCEPTIONS", site_ignores_errors)
         if "ttl" in options:
             raise ImproperlyConfigured("use TIMEOUT in place of the option ttl")
         identity = repr((urls, sorted(options.items())))
@@ -137,8 +170,12 @@ class ScatterhoardCache(BaseCache):
             return run(self._core.get_or_load([name], load, self._codec, lifetime, prefers_stored=True))[name]
         return value
 
-    def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> None:
-        self.set_many({key: value}, timeout, version)
+    # `Any`, here and below, lets a subclass keep the signatures of Django, which return None.
+    def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
+        """Returns true if the value is stored, or if a timeout of 0 has removed one."""
+        if self._lifetime(timeout) is None:
+            return self.delete(key, version)
+        return None if self.set_many({key: value}, timeout, version) else True
 
     def set_many(self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> list[Any]:
         """Returns the keys that may not be stored."""
@@ -188,28 +225,51 @@ class ScatterhoardCache(BaseCache):
         return bool(self._write(name, (b"PEXPIRE", name, milliseconds(lifetime.ttl))))
 
     @_if_ignored(lambda: None)
-    def incr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
-        """Atomic, for integers of 64 bits. Keeps the time to live."""
+    def incr(self, key: Any, delta: int = 1, version: int | None = None, *, ignore_key_check: bool = False) -> int:
+        """Atomic, for integers of 64 bits. Keeps the time to live. With `ignore_key_check`, a missing key starts at 0,
+        and never expires."""
         name = self._name(key, version)
+        value = self._increment(key, name, delta)
+        if value is None and ignore_key_check:
+            self._add(name, b"0")
+            value = self._increment(key, name, delta)
+        if value is None:
+            raise ValueError(f"Key '{key}' not found")
+        return int(value)
+
+    def _increment(self, key: Any, name: bytes, delta: int) -> Reply:
         try:
-            value = self._write(name, (b"EVAL", INCREMENT, b"1", name, str(delta).encode()))
+            return self._write(name, (b"EVAL", INCREMENT, b"1", name, str(delta).encode()))
         except Refused as error:
             if "not an integer" not in str(error):
                 raise
             if not marker_of(self._peek(name)):
                 raise TypeError(f"the value of {key!r} and the delta must be integers of 64 bits") from error
-            value = None
-        if value is None:
-            raise ValueError(f"Key '{key}' not found")
-        return int(value)
+            return None
+
+    def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        """Keeps the time to live."""
+        version = self.version if version is None else version
+        try:
+            value, lives_ms = self.get(key, ..., version), self.pttl(key, version)
+            if value is ... or lives_ms == 0:
+                raise ValueError(f"Key '{key}' not found")
+            self.set(key, value, lives_ms and lives_ms / 1000, version + delta)
+            self.delete(key, version)
+        except BaseException as error:
+            if interruption(error) is not None:
+                self._invalidate_later([(b"DEL", self._name(key, version))])
+            raise
+        return version + delta
 
     @_if_ignored(bool)
     def delete(self, key: Any, version: int | None = None) -> bool:
         return run(self._core.delete([self._name(key, version)])) > 0
 
     @_if_ignored(lambda: None)
-    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
-        run(self._core.delete([self._name(key, version) for key in keys]))
+    def delete_many(self, keys: Iterable[Any], version: int | None = None) -> Any:
+        """Returns the number of removed keys."""
+        return run(self._core.delete([self._name(key, version) for key in keys]))
 
     @_if_ignored(lambda: None)
     def clear(self) -> None:
@@ -234,7 +294,18 @@ class ScatterhoardCache(BaseCache):
     ) -> Lock:
         name = self._name(key, version)
         execute, add = functools.partial(self._write, name), functools.partial(self._add, name)
-        return Lock(name, execute, add, self._codec.encode, timeout, sleep, blocking, blocking_timeout, thread_local)
+        return Lock(
+            name,
+            execute,
+            add,
+            self._invalidate_later,
+            self._codec,
+            timeout,
+            sleep,
+            blocking,
+            blocking_timeout,
+            thread_local,
+        )
 
     def ttl(self, key: Any, version: int | None = None) -> int | None:
         """Returns seconds: 0 for a missing key, and None for one that never expires."""
@@ -293,16 +364,53 @@ class ScatterhoardCache(BaseCache):
     ) -> Any:
         return await sync_to_async(self.get_or_set)(key, default, timeout, version)
 
+    async def aincr(self, key: Any, delta: int = 1, version: int | None = None, **options: bool) -> int:
+        return await sync_to_async(self.incr)(key, delta, version, **options)
+
+    # The following may remove or replace a value, so a cancellation does not end them.
+
+    async def aset(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
+        return await self._replace(lambda: self.set(key, value, timeout, version), [key], version)
+
     async def aset_many(
         self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        return await sync_to_async(self.set_many)(data, timeout, version)
+        return await self._replace(lambda: self.set_many(data, timeout, version), data, version)
 
-    async def aincr(self, key: Any, delta: int = 1, version: int | None = None) -> int:
-        return await sync_to_async(self.incr)(key, delta, version)
+    async def atouch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
+        return await _complete(lambda: self.touch(key, timeout, version))
 
-    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> None:
-        await sync_to_async(self.delete_many)(keys, version)
+    async def aincr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+        return await self._replace(lambda: self.incr_version(key, delta, version), [key], version)
+
+    async def adelete(self, key: Any, version: int | None = None) -> bool:
+        return await _complete(lambda: self.delete(key, version))
+
+    async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> Any:
+        return await _complete(lambda: self.delete_many(keys, version))
+
+    async def aclear(self) -> None:
+        await _complete(self.clear)
+
+    async def _replace(self, write: Callable[[], T], keys: Iterable[Any], version: int | None) -> T:
+        """Removes the old values if the write fails after its caller has left."""
+        has_caller = True
+
+        def attempt() -> T:
+            try:
+                return write()
+            except Unavailable:
+                if not has_caller:
+                    self._core.cluster.delete_later([self._name(key, version) for key in keys])
+                raise
+
+        try:
+            return await _complete(attempt)
+        finally:
+            has_caller = False
+
+    def _invalidate_later(self, commands: Sequence[Command]) -> None:
+        self._core.cluster.invalidate_later(commands)
 
     @property
     def _core(self) -> Core:
