@@ -25,7 +25,7 @@ export interface LoadOptions extends SetOptions {
 }
 
 export interface LoaderContext {
-  /** The signal of the call. A loader that ignores it still fills the cache. */
+  /** Aborts after the signal of the call, but only if the result cannot be stored, or the loader seems to hang. */
   signal: AbortSignal;
 }
 
@@ -65,7 +65,7 @@ export class Cache<Value = unknown> {
     const near = this.#levels.getNear(name);
     if (near !== MISS) return near;
     const loadOne: LoadRequest["loader"] = async (_, signal) => new Map([[name, await loader({ signal })]]);
-    return (await this.#load([name], { loader: loadOne, lifetime, signal: options?.signal, isBatch: false })).get(name);
+    return (await this.#load([name], { loader: loadOne, lifetime, signal: options?.signal })).get(name);
   }
 
   /** Like `getOrLoad`. The loader gets the missing keys, perhaps in several calls. Keys without a value are left out. */
@@ -87,8 +87,7 @@ export class Cache<Value = unknown> {
       }
       return values;
     };
-    const request = { loader: loadMany, lifetime, signal: options?.signal, isBatch: true };
-    return this.#readMany(named, (names) => this.#load(names, request));
+    return this.#readMany(named, (names) => this.#load(names, { loader: loadMany, lifetime, signal: options?.signal }));
   }
 
   /** Returns a function that caches its results. The name must be unique within this cache. */
@@ -170,7 +169,7 @@ export class Cache<Value = unknown> {
    */
   async close(): Promise<void> {
     const { settings, invalidations, client, near } = this.#levels;
-    await keepAlive(this.#context.running.waitUntilIdle(now() + settings.leaseMs + settings.patienceMs));
+    await keepAlive(this.#context.running.waitUntilIdle(now() + settings.hungMs));
     await keepAlive(invalidations.flush());
     near?.clear();
     client.close();

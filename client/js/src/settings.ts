@@ -60,6 +60,8 @@ export interface Settings extends Record<NumberOption, number> {
   addresses: Address[];
   prefix: string;
   patienceMs: number;
+  /** A loader that has run for this long counts as hung. */
+  hungMs: number;
   backgroundReload: boolean;
   types: CustomTypes;
 }
@@ -79,6 +81,7 @@ export function parseSettings(options: CacheOptions): Settings {
     addresses: parseAddresses(options.urls),
     prefix: `${encodeText(name)}:`,
     patienceMs: PATIENT_TIMEOUTS * numbers.timeoutMs,
+    hungMs: numbers.leaseMs + PATIENT_TIMEOUTS * numbers.timeoutMs,
     backgroundReload,
     types: parseTypes(options.types ?? {}),
   };

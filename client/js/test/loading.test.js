@@ -42,10 +42,8 @@ for (const url of [node.url, "memory://"]) {
 
     test("an error of a loader reaches its followers unchanged, and is not cached", async () => {
       const cache = open(url);
-      const load = await startLoad(cache, 1);
-      const results = Promise.allSettled([load.result, cache.getOrLoad(1, never)]);
       const error = new Error("the source failed");
-      load.reject(error);
+      const results = Promise.allSettled([cache.getOrLoad(1, () => Promise.reject(error)), cache.getOrLoad(1, never)]);
       for (const { reason } of await results) assert.equal(reason, error);
       assert.equal(await cache.getOrLoad(1, () => "new"), "new");
     });
@@ -55,22 +53,25 @@ for (const url of [node.url, "memory://"]) {
       const request = new AsyncLocalStorage();
       const controller = new AbortController();
       const load = await request.run("first", () => startLoad(cache, 1, { signal: controller.signal }));
-      load.signal.onabort = () => load.reject(new Error("the query was cancelled"));
+      controller.signal.onabort = () => load.reject(new Error("the query was stopped"));
       const follower = request.run("second", () => cache.getOrLoad(1, () => request.getStore()));
       controller.abort("gone");
       await assert.rejects(load.result, (reason) => reason === "gone");
       assert.equal(await follower, "second");
     });
 
-    test("a loader that outlasts its caller fills the cache, and close waits for it", async () => {
-      const cache = open(url);
-      const controller = new AbortController();
-      const load = await startLoad(cache, 1, { signal: controller.signal });
-      controller.abort();
-      await assert.rejects(load.result, { name: "AbortError" });
-      load.resolve(sleep(20, "slow"));
-      await cache.close();
-      assert.equal(await cache.get(1), "slow");
+    test("a loader that passes on its signal fills the cache after its caller has left, and close waits", async () => {
+      for (const isReload of [false, true]) {
+        const cache = open(url);
+        if (isReload) await setStale(cache);
+        const controller = new AbortController();
+        const load = await startLoad(cache, 1, { signal: controller.signal });
+        controller.abort();
+        await assert.rejects(load.result, { name: "AbortError" });
+        load.resolve(sleep(20, "slow", { signal: load.signal }));
+        await cache.close();
+        assert.equal(await cache.get(1), "slow");
+      }
     });
 
     test("an abort during the lookup releases the lease", async () => {
@@ -82,11 +83,12 @@ for (const url of [node.url, "memory://"]) {
       assert.equal(await cache.twin().getOrLoad(1, () => "new"), "new");
     });
 
-    test("a failed batch rejects only its caller", async () => {
+    test("a failed batch rejects only the callers that have asked for all its keys", async () => {
       const cache = open(url);
       const batch = cache.getOrLoadMany([1, "bad"], () => Promise.reject(new Error("bad id")));
+      const same = cache.getOrLoadMany(["bad", 1], never);
       const single = cache.getOrLoad(1, () => "good");
-      await assert.rejects(batch, /bad id/);
+      await Promise.all([batch, same].map((it) => assert.rejects(it, /bad id/)));
       assert.equal(await single, "good");
     });
 
@@ -198,7 +200,7 @@ test("calls that share a signal use one listener, and leave nothing on it", asyn
 });
 
 test("the error of a load before an invalidation does not reach a later caller", async () => {
-  for (const invalidate of INVALIDATIONS) {
+  for (const invalidate of [...INVALIDATIONS, ...INVALIDATIONS.map((invalidate) => (it) => invalidate(it.twin()))]) {
     const cache = open("memory://");
     const load = await startLoad(cache, 1, TAGGED);
     await invalidate(cache);
@@ -207,4 +209,51 @@ test("the error of a load before an invalidation does not reach a later caller",
     const [value] = await Promise.all([later, assert.rejects(load.result)]);
     assert.equal(value, "created");
   }
+});
+
+test("an abort under another name reaches no other caller", async () => {
+  class APIUserAbortError extends Error {}
+  const aborted = AbortSignal.abort().reason;
+  for (const error of [
+    Object.assign(new Error(), { name: "CanceledError" }),
+    new APIUserAbortError(),
+    new Error("1 CANCELLED: on client"),
+    new Error("no user", { cause: new Error("no reply", { cause: new DOMException("", "TimeoutError") }) }),
+    new AggregateError([new Error(), aborted]),
+    "the client has left",
+  ]) {
+    const cache = open("memory://");
+    const first = cache.getOrLoad(1, () => Promise.reject(error));
+    const [value] = await Promise.all([cache.getOrLoad(1, () => "own"), assert.rejects(first, (it) => it === error)]);
+    assert.equal(value, "own");
+  }
+});
+
+test("callers that arrive during a failing load share the next one", async () => {
+  const cache = open("memory://");
+  const error = new Error("the source failed");
+  error.cause = error;
+  const load = await startLoad(cache, 1);
+  const later = [1, 2, 3].map(() => cache.getOrLoad(1, () => Promise.reject(error)));
+  load.reject(error);
+  await Promise.all([load.result, ...later].map((it) => assert.rejects(it, error)));
+  assert.equal(cache.stats().loads, 2);
+});
+
+test("a loader that hangs is aborted, but only without a caller", async () => {
+  const cache = open("memory://", { leaseMs: 10, timeoutMs: 1 });
+  const [staying, leaving] = [new AbortController(), new AbortController()];
+  const awaited = await startLoad(cache, 1, { signal: staying.signal });
+  const left = await startLoad(cache, 2, { signal: leaving.signal });
+  for (const [load, controller] of [
+    [left, leaving],
+    [awaited, staying],
+  ]) {
+    assert.equal(load.signal.aborted, false);
+    controller.abort("gone");
+    await assert.rejects(load.result);
+    await until(() => load.signal.reason === "gone");
+    load.resolve();
+  }
+  assert.match(cache.warnings.join(), /aborted.*leaseMs/);
 });

@@ -3,7 +3,7 @@
  *
  * - A call runs only its own loader, in its own continuation, so the loader sees the context of its caller.
  * - A follower uses a result only if it arrived before the lookup was sent, the loader started, or an accepted fill
- *   was sent. So no caller gets a value older than a write that was acknowledged before its call.
+ *   was sent. So no caller gets a value or an error older than a write that was acknowledged before its call.
  * - A call ends its own flights before it waits for others, so batches cannot deadlock.
  */
 import { CacheError, WrongServer } from "../errors.js";
@@ -57,7 +57,7 @@ export class Call {
     while (this.values.size < names.length) {
       const followed = this.join(names.filter((name) => !this.values.has(name)));
       await this.completeFlights();
-      if (followed.size > 0) await this.follow(followed);
+      if (followed.size > 0) await this.follow(followed, new Set(names));
     }
     return this.values;
   }
@@ -78,11 +78,15 @@ export class Call {
     return followed;
   }
 
-  private async follow(followed: Map<string, Promise<Outcome>>): Promise<void> {
+  private async follow(followed: Map<string, Promise<Outcome>>, asked: Set<string>): Promise<void> {
     const alone = [];
+    const foreignFailures = new Set<Outcome>();
     for (const [name, promise] of followed) {
       const outcome = await promise;
-      if (outcome.kind === "failed") throw outcome.error;
+      if (outcome.kind === "failed" && !foreignFailures.has(outcome)) {
+        if (this.arrivedAt < outcome.readAt && outcome.names.every((it) => asked.has(it))) throw outcome.error;
+        foreignFailures.add(outcome);
+      }
       if (outcome.kind === "hit" || outcome.kind === "loaded") this.accept(name, outcome);
       else if (outcome.kind === "uncacheable" || this.stopsFollowing(outcome)) alone.push(name);
     }
@@ -91,7 +95,7 @@ export class Call {
 
   /** Ends a deadlock of nested loads, and a queue of callers that fail one after the other. */
   private stopsFollowing({ kind }: Outcome): boolean {
-    return now() >= this.givesUpAt && (this.isNested || kind === "abandoned");
+    return now() >= this.givesUpAt && (this.isNested || kind !== "overdue");
   }
 
   /** Returns false if this caller may not use the value, or cannot decode it. */
@@ -162,14 +166,16 @@ export class Call {
     const { flights, levels, source } = this.context;
     const names = [...leases.names, ...degraded];
     const isDegraded = degraded.length > 0;
-    const run = async () => ({
-      loadedAt: flights.tick(),
-      values: await source.load(this.request, names, { isDegraded }),
-    });
+    let loadedAt = Infinity;
+    const run = () => {
+      loadedAt = flights.tick();
+      return source.load(this.request, names, { isDegraded, isStored: degraded.length < names.length });
+    };
     levels.counters.misses += names.length;
-    const { loadedAt, values } = await (isDegraded ? source.withPermit(run) : run()).catch(async (error: unknown) => {
+    const values = await (isDegraded ? source.withPermit(run) : run()).catch(async (error: unknown) => {
       const released = leases.release();
-      if (!this.isOwnTrouble(error)) for (const name of names) this.endFlight(name, { kind: "failed", error });
+      const failure = { kind: "failed", error, names, readAt: loadedAt } as const;
+      if (!this.request.signal?.aborted && !mayBeAbort(error)) for (const name of names) this.endFlight(name, failure);
       // The error may end the process.
       await released;
       throw error;
@@ -193,12 +199,6 @@ export class Call {
     };
   }
 
-  /** Returns true if the error may be caused by another key of the batch, or by a signal of this caller. */
-  private isOwnTrouble(error: unknown): boolean {
-    const name = (error as Partial<Error> | null | undefined)?.name;
-    return this.request.isBatch || this.request.signal?.aborted || name === "AbortError" || name === "TimeoutError";
-  }
-
   /** Loads without the cluster, and without followers. */
   private async loadAlone(names: string[]): Promise<void> {
     if (names.length === 0) return;
@@ -215,6 +215,22 @@ export class Call {
       running.add(source.reloadInBackground(this.request, leases));
     }
   }
+}
+
+/**
+ * Returns true if a signal that the cache does not know may have caused the error. Libraries rename and wrap such
+ * errors, and a reason can be any value. A wrong match only costs another load.
+ */
+function mayBeAbort(error: unknown): boolean {
+  const chain = new Set([error]);
+  for (const link of chain) {
+    if (typeof link !== "object" || link === null) continue;
+    const { name, message, constructor, cause, errors } = link as Partial<AggregateError>;
+    const texts = [name, message, constructor?.name];
+    if (name === "TimeoutError" || texts.some((it) => typeof it === "string" && /abort|cancel/i.test(it))) return true;
+    for (const inner of [cause, errors].flat()) chain.add(inner);
+  }
+  return typeof error !== "object";
 }
 
 /** Sorts names by their next step. Those that another process is loading are left out. */

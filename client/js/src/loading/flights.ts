@@ -8,7 +8,8 @@ import type { Template } from "../values/template.js";
 export type Outcome =
   /** Only callers that arrived before the tick `readAt` may use it. Others may know of a later write. */
   | { kind: "hit" | "loaded"; template: Template; readAt: number }
-  | { kind: "failed"; error: unknown }
+  /** The same, and only callers that have asked for all names of the loader: any of them may be the cause. */
+  | { kind: "failed"; error: unknown; names: string[]; readAt: number }
   /** The result cannot be copied, so each follower loads its own. */
   | { kind: "uncacheable" }
   /** The owner has left, or is too slow. A follower takes over. */

@@ -4,7 +4,7 @@ import { Overloaded } from "../errors.js";
 import { type Levels, STALE_MS } from "../levels.js";
 import type { Lifetime, Stored } from "../lifetime.js";
 import { messageOf } from "../log.js";
-import { now, startTimer } from "../runtime.js";
+import { abortable, now, startTimer } from "../runtime.js";
 import { encode } from "../values/format.js";
 import type { Leases } from "./leases.js";
 import { outerLoads, runAsLoad } from "./nesting.js";
@@ -20,7 +20,6 @@ export interface LoadRequest {
   loader: (names: string[], signal: AbortSignal) => Promise<Map<string, unknown>>;
   lifetime: Lifetime;
   signal: AbortSignal | undefined;
-  isBatch: boolean;
 }
 
 export class Source {
@@ -40,25 +39,38 @@ export class Source {
     return length > 0;
   }
 
-  async load(request: LoadRequest, names: string[], { isDegraded = false } = {}): Promise<Map<string, unknown>> {
-    const { counters } = this.levels;
-    request.signal?.throwIfAborted();
+  /** A load whose result will be stored outlives its caller. Otherwise short timeouts would keep the cache empty. */
+  async load(request: LoadRequest, names: string[], { isDegraded = false, isStored = false } = {}) {
+    const { counters, settings, log } = this.levels;
+    const { signal } = request;
+    signal?.throwIfAborted();
     counters.loads++;
     if (isDegraded) counters.degradedLoads++;
+    const controller = new AbortController();
+    const load = { database: this.database, names: new Set(names), isDegraded };
+    const loading = runAsLoad(load, () => request.loader(names, signal && !isStored ? signal : controller.signal));
+    const abort = () => {
+      if (!signal?.aborted) return;
+      log.warnOnce("a loader without a caller was aborted; if it is only slow, raise `leaseMs`");
+      controller.abort(signal.reason);
+    };
+    const timer =
+      signal && isStored ? startTimer(settings.hungMs, () => void abortable(loading, signal).catch(abort)) : undefined;
     try {
-      const load = { database: this.database, names: new Set(names), isDegraded };
-      const values = await runAsLoad(load, () => request.loader(names, request.signal ?? new AbortController().signal));
+      const values = await loading;
       return new Map(names.map((name) => [name, values.get(name)]));
     } catch (error) {
       counters.loadFailures++;
       throw error;
+    } finally {
+      timer?.close();
     }
   }
 
   /** Stores and returns new values. Returns none if the loader fails. */
   async reload(request: LoadRequest, leases: Leases): Promise<Map<string, unknown>> {
     try {
-      const values = await this.load(request, leases.names);
+      const values = await this.load(request, leases.names, { isStored: true });
       await leases.fill(this.encode(values));
       return values;
     } catch (error) {
