@@ -7,7 +7,7 @@
 import { databaseOf } from "./connection/address.js";
 import { BATCH_COMMANDS_MAX, type Client } from "./connection/client.js";
 import { Link } from "./connection/link.js";
-import type { Command, Reply } from "./connection/resp.js";
+import { type Command, type Reply, isTooLarge } from "./connection/resp.js";
 import { CacheError, PermissionDenied, WrongServer } from "./errors.js";
 import type { Log } from "./log.js";
 import type { Tracking } from "./near/tracking.js";
@@ -61,7 +61,9 @@ export class Invalidations {
     for (const [index, target] of targets.entries()) {
       const reply = replies[index];
       const isPermanent =
-        reply instanceof PermissionDenied || (reply instanceof WrongServer && !this.pending[scope].has(target));
+        reply instanceof PermissionDenied ||
+        isTooLarge(reply) ||
+        (reply instanceof WrongServer && !this.pending[scope].has(target));
       if (reply instanceof CacheError && !isPermanent) this.retryLater(scope, target);
       else confirm(target);
     }

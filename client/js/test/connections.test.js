@@ -27,6 +27,32 @@ test("a value above the limit of the node fails no other write", async () => {
   assert.equal(await cache.getOrLoad(0, () => "small"), "small");
 });
 
+test("a value, key or tag above a small limit fails no other call", async (t) => {
+  const small = new Node(1, "--max-value", "4kb");
+  t.after(() => small.kill());
+  await small.ready();
+  const [cache, other] = [1, 2].map(() => open(`${small.url}?client_name=shared`));
+  const connections = async () => String(await small.ask("CLIENT", "LIST")).match(/\bid=\d+(?=.* name=shared)/g);
+  await cache.set(0, "old");
+  const calls = [...new Array(20).keys()].flatMap((key) => [
+    assert.rejects(cache.set(key, randomBytes(30_000 - key * 1000)), { name: "Refused", message: /max-value/ }),
+    other.set(key, key),
+  ]);
+  await Promise.all(calls);
+  assert.deepEqual([await cache.get(0), await other.get(19), other.warnings], [undefined, 19, []]);
+
+  // The node lists the closed connection for a moment, too.
+  await until(async () => (await connections()).length === 1);
+  const before = await connections();
+  const long = "k".repeat(5000);
+  await assert.rejects(cache.setMany(new Map().set(1, randomBytes(5000)).set(2, "fits")), Refused);
+  assert.equal(await cache.getOrLoad(long, () => "loaded"), "loaded");
+  for (const invalidation of [() => cache.delete(long), () => cache.invalidateTag(long)])
+    await assert.rejects(invalidation, Refused);
+  assert.deepEqual([cache.stats().pendingInvalidations, await cache.get(2)], [0, "fits"]);
+  assert.deepEqual(await connections(), before, "later refusals keep the connection");
+});
+
 test("ESM and CommonJS share errors and a connection, which the last cache closes", async () => {
   const commonJs = require("scatterhoard");
   assert.equal(commonJs.WrongServer, WrongServer);

@@ -1,10 +1,15 @@
-/** A connection to any address that works. It connects on demand, and moves to the next address after a failure. */
+/**
+ * A connection to any address that works. It connects on demand, and moves to the next address after a failure.
+ *
+ * A node closes a connection at an argument above `--max-value`. The later commands are not done, so their callers
+ * retry. The next connection does not send such arguments.
+ */
 import { randomInt } from "node:crypto";
-import { CacheError, NotDone, Unavailable, WrongServer } from "../errors.js";
+import { CacheError, NotDone, type Refused, Unavailable, WrongServer } from "../errors.js";
 import { detached, now } from "../runtime.js";
 import type { Connection, ConnectionEvents, Request } from "./connection.js";
 import { type Route, connect } from "./handshake.js";
-import type { Reply } from "./resp.js";
+import { type Command, type Reply, isTooLarge, longestOf } from "./resp.js";
 
 export class Channel {
   private connection?: Connection;
@@ -13,6 +18,8 @@ export class Channel {
   private hasConnected = false;
   /** The time since which the node has served no command. */
   private rejectsSince?: number;
+  /** Known after a refusal, until the next connection ends: a new cluster may have another limit. */
+  private limit?: { bytesMax: number; refusal: Refused };
 
   constructor(
     private readonly route: Route,
@@ -21,7 +28,7 @@ export class Channel {
 
   /** Returns a reply or an error for each command, after one attempt. */
   exchange(request: Request): Promise<Reply[]> {
-    return this.connection ? this.connection.exchange(request) : this.connectAndExchange(request);
+    return this.connection ? this.send(this.connection, request) : this.connectAndExchange(request);
   }
 
   /** The next request connects again. */
@@ -29,11 +36,21 @@ export class Channel {
     this.connection?.close("the connection was closed");
   }
 
+  private send(connection: Connection, request: Request): Promise<Reply[]> {
+    const { limit } = this;
+    if (!limit || request.commands.every((it) => longestOf(it) <= limit.bytesMax)) return connection.exchange(request);
+    const replies = request.commands.map(async (command) => {
+      if (longestOf(command) > limit.bytesMax) return limit.refusal;
+      return (await connection.exchange({ ...request, commands: [command] }))[0] as Reply;
+    });
+    return Promise.all(replies);
+  }
+
   private async connectAndExchange(request: Request): Promise<Reply[]> {
     const errors: CacheError[] = [];
     do {
       const error = await (this.connecting ??= detached(() => this.connectToNext()));
-      if (this.connection) return this.connection.exchange(request);
+      if (this.connection) return this.send(this.connection, request);
       errors.push(error ?? new NotDone("the connection was closed"));
     } while (errors.length < this.route.addresses.length && now() < request.deadline);
     const cause = errors.find((it) => it instanceof WrongServer) ?? errors[0]!;
@@ -51,15 +68,23 @@ export class Channel {
     if (connection.error) return new NotDone(connection.error.message);
     connection.events = {
       onPush: (push) => this.events?.onPush(push),
-      onReply: (reply, sentAt) => this.leaveIsolatedNode(reply, sentAt),
+      onReply: (command, reply, sentAt) =>
+        isTooLarge(reply) ? this.learnLimit(command, reply) : this.leaveIsolatedNode(reply, sentAt),
       onClose: () => {
-        this.connection = this.rejectsSince = undefined;
+        this.connection = this.rejectsSince = this.limit = undefined;
         this.events?.onClose();
       },
     };
     this.connection = connection;
     this.hasConnected = true;
     return undefined;
+  }
+
+  private learnLimit(command: Command, refusal: Refused): void {
+    this.connection?.close("an earlier command exceeded --max-value", NotDone);
+    // Nodes before 0.1.4 do not state their limit.
+    const stated = /at most (\d+) bytes/.exec(refusal.message)?.[1];
+    this.limit = { bytesMax: Number(stated ?? longestOf(command) - 1), refusal };
   }
 
   /** A node that is cut off from the cluster still responds: with errors, and with empty probes. */

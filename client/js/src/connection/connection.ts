@@ -8,7 +8,7 @@
  */
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import { type CacheError, InDoubt } from "../errors.js";
+import { type CacheError, InDoubt, type Unavailable } from "../errors.js";
 import { messageOf } from "../log.js";
 import { now, startTimer } from "../runtime.js";
 import { type Address, openSocket } from "./address.js";
@@ -32,7 +32,7 @@ export interface Request {
 export interface ConnectionEvents {
   onPush(push: Reply[]): void;
   /** Follows the `onReply` of the request. */
-  onReply(reply: Reply, sentAt: number): void;
+  onReply(command: Command, reply: Reply, sentAt: number): void;
   onClose(): void;
 }
 
@@ -102,9 +102,10 @@ export class Connection {
     });
   }
 
-  close(reason: string): void {
+  /** The commands without a reply fail with this class. */
+  close(reason: string, Failure: typeof Unavailable = InDoubt): void {
     if (this.error) return;
-    this.error = new InDoubt(`${this.label}: ${reason}`);
+    this.error = new Failure(`${this.label}: ${reason}`);
     this.socket.destroy();
     this.timer?.close();
     this.events?.onClose();
@@ -134,7 +135,7 @@ export class Connection {
       if (!this.oldest) this.newest = undefined;
       entry.resolve?.(replies);
     }
-    this.events?.onReply(reply, entry.sentAt);
+    this.events?.onReply(command, reply, entry.sentAt);
   }
 
   private tick(): void {

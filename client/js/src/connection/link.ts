@@ -1,10 +1,10 @@
 /**
  * The connections that all caches of a process share if their routes are equal.
  *
- * A node closes a connection that sends a value above `--max-value`. So large commands use a second connection, one
- * at a time, where they cannot fail the commands of other callers.
+ * Large commands use a second connection, one at a time. There they neither delay other callers, nor cost the near
+ * caches if a value above `--max-value` closes the connection.
  */
-import { NotDone, Refused, Unavailable } from "../errors.js";
+import { NotDone, Unavailable } from "../errors.js";
 import { Tracking } from "../near/tracking.js";
 import { now, shared } from "../runtime.js";
 import { databaseOf } from "./address.js";
@@ -78,7 +78,6 @@ export class Link implements Transport {
   private async exchangeLarge(request: Request, previous: Reply): Promise<Reply> {
     if (previous instanceof Unavailable && now() >= request.deadline) return new NotDone(previous.message);
     const [reply = null] = await this.large.exchange(request);
-    if (reply instanceof Refused) this.large.close();
     // The old value may still be on its way, in a reply on the other connection.
     this.tracking?.distrust();
     return reply;

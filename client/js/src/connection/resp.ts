@@ -43,6 +43,16 @@ export function throwErrors(replies: Reply[]): Reply[] {
   return replies;
 }
 
+/** Returns true for the refusal of an argument above `--max-value`. The node then executes no later command. */
+export function isTooLarge(reply: Reply | undefined): reply is Refused {
+  return reply instanceof Refused && reply.message.startsWith("ERR Protocol error: invalid bulk length");
+}
+
+/** Returns the bytes of the longest argument. */
+export function longestOf(command: Command): number {
+  return command.reduce<number>((bytes, it) => (typeof it === "number" ? bytes : Math.max(bytes, it.length)), 0);
+}
+
 export class Malformed extends Error {}
 
 export class ReplyReader {
