@@ -8,17 +8,9 @@ import type { CacheOptions } from "./settings.js";
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- No other type fits the declarations of both releases.
 type ByRelease = any;
 
-export type KeyvScatterhoardOptions = Pick<
+export type KeyvScatterhoardOptions = Omit<
   CacheOptions,
-  | "urls"
-  | "name"
-  | "ttlMs"
-  | "nearBytes"
-  | "maxStalenessMs"
-  | "timeoutMs"
-  | "pendingInvalidationsMax"
-  | "types"
-  | "onWarning"
+  "softTtlMs" | "backgroundReload" | "notFoundTtlMs" | "jitter" | "leaseMs" | "degradedLoadsMax"
 >;
 
 export class KeyvScatterhoard extends EventEmitter {

@@ -32,6 +32,8 @@ export interface CacheOptions {
   degradedLoadsMax?: number;
   /** Number of unconfirmed invalidations that are retried. Further ones clear the cache. Default: 65,536. */
   pendingInvalidationsMax?: number;
+  /** Memory of unfinished writes, from which `set` rejects with `NotDone`. Default: 256 MiB. */
+  pendingWriteBytesMax?: number;
   /** Classes that values may contain. The names are stored, so all readers need the same ones. */
   types?: Record<string, CustomType>;
   /** Default: `process.emitWarning`. */
@@ -50,6 +52,7 @@ const NUMBERS = {
   timeoutMs: { default: 1000, min: 1, max: Number.MAX_SAFE_INTEGER },
   degradedLoadsMax: { default: 16, min: 1, max: Infinity },
   pendingInvalidationsMax: { default: 1 << 16, min: 0, max: Infinity },
+  pendingWriteBytesMax: { default: 256 << 20, min: 1, max: Infinity },
 };
 type NumberOption = keyof typeof NUMBERS;
 

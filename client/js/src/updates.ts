@@ -5,7 +5,7 @@
  * a later write or invalidation. So these wait for the earlier writes of their keys.
  */
 import { type Command, type Reply, throwErrors } from "./connection/resp.js";
-import { CacheError, PermissionDenied, Refused } from "./errors.js";
+import { CacheError, NotDone, PermissionDenied, Refused } from "./errors.js";
 import type { Scope } from "./invalidations.js";
 import { NAME_BYTES_MAX } from "./keys.js";
 import type { Levels } from "./levels.js";
@@ -14,9 +14,13 @@ import { messageOf } from "./log.js";
 import { now } from "./runtime.js";
 import { encode } from "./values/format.js";
 
+/** Approximate memory of a waiting call without its keys and values. */
+const CALL_BYTES = 2048;
+
 export class Updates {
   /** The last running write of each name. The promises never reject. */
   private readonly writes = new Map<string, Promise<unknown>>();
+  private pendingBytes = 0;
 
   constructor(private readonly levels: Levels) {}
 
@@ -56,11 +60,19 @@ export class Updates {
 
   private async writeInOrder(entries: Map<string, Command>): Promise<Reply[]> {
     const names = [...entries.keys()];
+    if (this.pendingBytes >= this.levels.settings.pendingWriteBytesMax) {
+      const error = new NotDone("not sent: too many writes are waiting; await `set`, or raise `pendingWriteBytesMax`");
+      return names.map(() => error);
+    }
+    let bytes = CALL_BYTES;
+    for (const [name, [value]] of entries) bytes += name.length + (value as Buffer | string).length;
+    this.pendingBytes += bytes;
     const deadline = now() + this.levels.settings.patienceMs;
     const start = () => this.write(entries, deadline);
     const write = this.writesOf(names)?.then(start) ?? start();
     for (const name of names) this.writes.set(name, write);
     const replies = await write;
+    this.pendingBytes -= bytes;
     for (const name of names) if (this.writes.get(name) === write) this.writes.delete(name);
     return replies;
   }

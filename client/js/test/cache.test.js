@@ -213,3 +213,11 @@ test("a logger that rejects causes no unhandled rejection", async () => {
   await cache.getOrLoad(1, () => new Money(1));
   await warned;
 });
+
+test("writes that are not awaited queue up to a limit", async () => {
+  const cache = open("memory://", { pendingWriteBytesMax: 25_000 });
+  for (const keyOf of [() => 0, (index) => index]) {
+    const results = await Promise.allSettled([0, 1, 2, 3, 4].map((it) => cache.set(keyOf(it), randomBytes(10_000))));
+    assert.equal(results.map((it) => it.reason?.name ?? "stored").join(), "stored,stored,stored,NotDone,NotDone");
+  }
+});

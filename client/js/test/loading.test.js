@@ -257,3 +257,17 @@ test("a loader that hangs is aborted, but only without a caller", async () => {
   }
   assert.match(cache.warnings.join(), /aborted.*leaseMs/);
 });
+
+test("reloads in the background resume after all of them have hung", async () => {
+  const cache = open("memory://", { backgroundReload: true, leaseMs: 50, timeoutMs: 1 });
+  const keys = [...new Array(17).keys()];
+  await cache.setMany(
+    keys.map((key) => [key, "old"]),
+    { softTtlMs: 1 },
+  );
+  await sleep(20);
+  const hang = Promise.withResolvers();
+  await Promise.all(keys.slice(1).map((key) => cache.getOrLoad(key, () => hang.promise)));
+  await until(async () => (await cache.getOrLoad(0, () => "new")) === "new");
+  hang.resolve();
+});

@@ -99,14 +99,27 @@ test("loaders are limited during an outage, but nested ones share a permit", asy
   const { cache } = await openPair({ degradedLoadsMax: 1, leaseMs: 50 });
   relay.cut();
   assert.equal(await cache.getOrLoad(1, () => cache.getOrLoad(2, () => "inner")), "inner");
-  const load = await startLoad(cache, 1);
-  await assert.rejects(
-    cache.getOrLoad(2, () => 2),
-    Overloaded,
-  );
-  load.resolve();
-  await load.result;
+  // On a slow machine, the first loader may count as hung before the second caller gives up.
+  await until(async () => {
+    const load = await startLoad(cache, 1);
+    const error = await cache.getOrLoad(2, () => 2).catch((it) => it);
+    load.resolve();
+    await load.result;
+    return error instanceof Overloaded;
+  });
   assert.equal(await cache.getOrLoad(2, () => 2), 2);
+});
+
+test("a loader that hangs during an outage loses its permit, and is aborted with its call", async () => {
+  const { cache } = await openPair({ degradedLoadsMax: 1, leaseMs: 50, timeoutMs: 20 });
+  relay.cut();
+  const controller = new AbortController();
+  const load = await startLoad(cache, 1, { signal: controller.signal });
+  await until(() => cache.getOrLoad(2, () => 2));
+  controller.abort();
+  assert.ok(load.signal.aborted);
+  await assert.rejects(load.result);
+  load.resolve();
 });
 
 test("a blocked event loop is not an outage", async () => {

@@ -1,34 +1,42 @@
-import { now, startTimer } from "../runtime.js";
+import { startTimer } from "../runtime.js";
+
+type Release = () => void;
 
 /** Limits concurrent work. Waiting callers get their permits in the order of arrival. */
 export class Semaphore {
   private readonly waiting = new Set<() => void>();
+  private readonly holders = new Set<Release>();
 
-  constructor(private freeCount: number) {}
+  /** Work loses its permit after `holdMs`, because it may never end. */
+  constructor(
+    private readonly permitsCount: number,
+    private readonly holdMs: number,
+  ) {}
 
-  tryAcquire(): boolean {
-    if (this.freeCount < 1) return false;
-    this.freeCount--;
-    return true;
+  /** Returns the function that releases the permit, or nothing if none is free. */
+  tryAcquire(): Release | undefined {
+    if (this.holders.size >= this.permitsCount) return undefined;
+    const release = () => {
+      timer.close();
+      if (this.holders.delete(release)) this.waiting.values().next().value?.();
+    };
+    const timer = startTimer(this.holdMs, release);
+    this.holders.add(release);
+    return release;
   }
 
-  /** Returns false at the deadline. */
-  acquire(deadline: number): Promise<boolean> {
+  /** Like `tryAcquire`, but waits for up to this time. */
+  acquire(waitMs: number): Promise<Release | undefined> {
     return new Promise((resolve) => {
-      if (this.tryAcquire()) return resolve(true);
-      const finish = (isAcquired = true) => {
+      const release = this.tryAcquire();
+      if (release) return resolve(release);
+      const finish = () => {
         this.waiting.delete(finish);
         timer.close();
-        resolve(isAcquired);
+        resolve(this.tryAcquire());
       };
-      const timer = startTimer(deadline - now(), () => finish(false));
+      const timer = startTimer(waitMs, finish);
       this.waiting.add(finish);
     });
-  }
-
-  release(): void {
-    const [next] = this.waiting;
-    if (next) next();
-    else this.freeCount++;
   }
 }

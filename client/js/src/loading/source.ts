@@ -4,7 +4,7 @@ import { Overloaded } from "../errors.js";
 import { type Levels, STALE_MS } from "../levels.js";
 import type { Lifetime, Stored } from "../lifetime.js";
 import { messageOf } from "../log.js";
-import { abortable, now, startTimer } from "../runtime.js";
+import { abortable, startTimer } from "../runtime.js";
 import { encode } from "../values/format.js";
 import type { Leases } from "./leases.js";
 import { outerLoads, runAsLoad } from "./nesting.js";
@@ -23,12 +23,13 @@ export interface LoadRequest {
 }
 
 export class Source {
-  private readonly backgroundReloads = new Semaphore(BACKGROUND_RELOADS_MAX);
+  private readonly backgroundReloads: Semaphore;
   private readonly degradedLoads: Semaphore;
   private readonly database: string;
 
   constructor(private readonly levels: Levels) {
-    this.degradedLoads = new Semaphore(levels.settings.degradedLoadsMax);
+    this.backgroundReloads = new Semaphore(BACKGROUND_RELOADS_MAX, levels.settings.hungMs);
+    this.degradedLoads = new Semaphore(levels.settings.degradedLoadsMax, levels.settings.hungMs);
     this.database = levels.settings.addresses.map(databaseOf).sort().join();
   }
 
@@ -83,24 +84,19 @@ export class Source {
   }
 
   async reloadInBackground(request: LoadRequest, leases: Leases): Promise<void> {
-    if (!this.backgroundReloads.tryAcquire()) return leases.release();
+    const release = this.backgroundReloads.tryAcquire();
+    if (!release) return leases.release();
     // The signal of a request often aborts when its response is complete.
-    await this.reload({ ...request, signal: undefined }, leases);
-    this.backgroundReloads.release();
+    await this.reload({ ...request, signal: undefined }, leases).finally(release);
   }
 
   /** Runs a degraded load when it is its turn, so that an outage of the cluster does not overload the source. */
   async withPermit<T>(load: () => Promise<T>): Promise<T> {
     if (outerLoads().some((outer) => outer.isDegraded)) return load();
     const { leaseMs, degradedLoadsMax } = this.levels.settings;
-    if (!(await this.degradedLoads.acquire(now() + leaseMs))) {
-      throw new Overloaded(`the cluster is unavailable, and ${degradedLoadsMax} other loaders are running`);
-    }
-    try {
-      return await load();
-    } finally {
-      this.degradedLoads.release();
-    }
+    const release = await this.degradedLoads.acquire(leaseMs);
+    if (release) return load().finally(release);
+    throw new Overloaded(`the cluster is unavailable, and ${degradedLoadsMax} other loaders are running`);
   }
 
   /** Leaves out the values that cannot be cached. */
