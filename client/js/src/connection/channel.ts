@@ -82,7 +82,7 @@ export class Channel {
 
   private learnLimit(command: Command, refusal: Refused): void {
     this.connection?.close("an earlier command exceeded --max-value", NotDone);
-    // Nodes before 0.1.4 do not state their limit.
+    // Nodes before 0.1.3 do not state their limit.
     const stated = /at most (\d+) bytes/.exec(refusal.message)?.[1];
     this.limit = { bytesMax: Number(stated ?? longestOf(command) - 1), refusal };
   }
