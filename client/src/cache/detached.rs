@@ -3,9 +3,13 @@
 //! Dropping the request would leave the old value; removing the key instead would lose a value that has no
 //! source, such as a session. Later changes of its keys and tags by this cache wait for a detached write, so it
 //! never overtakes them. It ends after [`LEVEL_TIMEOUT`] at the latest.
+//!
+//! It is not sent if later detached writes replace its values. Otherwise the writes of a hot key would form a queue,
+//! in which each new one times out, too.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -18,6 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::invalidation_retry::{ChangeNumber, Target};
 use super::levels::LEVEL_TIMEOUT;
+use crate::level::SetCondition;
 
 /// The detached writes of one cache, with their deadlines.
 #[derive(Debug, Default)]
@@ -28,12 +33,14 @@ struct Completion {
     ended: CancellationToken,
     /// Limits the wait for a task whose runtime is idle.
     deadline: Instant,
+    is_unconditional: bool,
 }
 
 /// One call that writes.
 pub(crate) struct WriteCall {
     pub(crate) number: ChangeNumber,
     targets: Vec<Target>,
+    is_unconditional: bool,
     is_detached: AtomicBool,
     writes: Arc<DetachedWrites>,
 }
@@ -49,6 +56,7 @@ impl DetachedWrites {
         self: &Arc<Self>,
         number: ChangeNumber,
         targets: Vec<Target>,
+        condition: &SetCondition,
         write: impl FnOnce(Arc<WriteCall>) -> F,
     ) -> F::Output
     where
@@ -57,6 +65,7 @@ impl DetachedWrites {
         let call = Arc::new(WriteCall {
             number,
             targets,
+            is_unconditional: matches!(condition, SetCondition::Always),
             is_detached: AtomicBool::new(false),
             writes: Arc::clone(self),
         });
@@ -73,7 +82,7 @@ impl DetachedWrites {
 
     /// Waits for the detached writes of a target that began before this change.
     pub(crate) async fn wait_for(&self, target: &Target, number: ChangeNumber) {
-        while let Some(Completion { ended, deadline }) = self.last_before(target, number) {
+        while let Some(Completion { ended, deadline, .. }) = self.last_before(target, number) {
             let _either = timeout_at(deadline, ended.cancelled()).await;
         }
     }
@@ -95,6 +104,17 @@ impl WriteCall {
     /// Returns true if nobody gets the result.
     pub(crate) fn is_detached(&self) -> bool {
         self.is_detached.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if nobody gets the result, and later detached writes replace or else remove all its keys.
+    pub(crate) fn is_superseded(&self) -> bool {
+        let is_replaced = |key: &Target| {
+            let writes = self.writes.0.read();
+            let later = writes.range((Excluded((key.clone(), self.number)), Unbounded));
+            later.take_while(|((it, _), _)| it == key).any(|(_, write)| write.is_unconditional)
+        };
+        self.is_detached()
+            && self.targets.iter().filter(|it| matches!(it, Target::Key(_))).all(is_replaced)
     }
 }
 
@@ -120,6 +140,7 @@ impl<T: Send + 'static> Drop for DetachOnDrop<T> {
         let completion = Completion {
             ended: CancellationToken::new(),
             deadline: Instant::now() + LEVEL_TIMEOUT,
+            is_unconditional: call.is_unconditional,
         };
         let entry = |target: &Target| ((target.clone(), call.number), completion.clone());
         call.writes.0.write().extend(call.targets.iter().map(entry));

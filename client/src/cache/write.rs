@@ -113,10 +113,13 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         let targets = entries.iter().map(|(name, _)| Target::Key(name.clone())).collect();
         let (shared, level) = (Arc::clone(&self.single_flight), Arc::clone(&cluster.level));
         let pending = &self.levels().pending;
-        let write = pending.detached.run(pending.next_number(), targets, |call| async move {
+        let write = |call: Arc<_>| async move {
             shared.levels.set_many(&*level, &keys, &entries, &call).await
-        });
-        let results = write.await;
+        };
+        let results = pending
+            .detached
+            .run(pending.next_number(), targets, &SetCondition::Always, write)
+            .await;
         let sent = pairs.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.is_ok());
         for (((key, _), outcome), result) in sent.zip(results) {
             *outcome = result.map_err(WriteError::Cluster);
@@ -356,10 +359,11 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         let (shared, level) = (Arc::clone(&self.single_flight), Arc::clone(&cluster.level));
         let key = key.clone();
         let pending = &self.levels().pending;
-        let write = pending.detached.run(pending.next_number(), targets, |call| async move {
-            shared.levels.set(&*level, &key, &(name, entry), &condition, &call).await
-        });
-        Ok(write.await?)
+        let sent = condition.clone();
+        let write = |call: Arc<_>| async move {
+            shared.levels.set(&*level, &key, &(name, entry), &sent, &call).await
+        };
+        Ok(pending.detached.run(pending.next_number(), targets, &condition, write).await?)
     }
 
     /// Without a cluster level: computes and stores a new value under the lock.

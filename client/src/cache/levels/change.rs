@@ -4,7 +4,10 @@
 //! for [retries](crate::cache::invalidation_retry). A write is never retried, but it
 //! [continues without its caller](crate::cache::detached).
 
+use std::slice;
+
 use bytes::Bytes;
+use tokio_util::sync::CancellationToken;
 
 use super::{ClusterTier, Levels};
 use crate::Error;
@@ -69,11 +72,18 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
             SetCondition::Absent | SetCondition::Equal(_) => false,
         };
         let request = async {
-            change.wait_for_turn().await;
+            // The condition must not see a value whose removal is pending.
+            if !matches!(condition, SetCondition::Always) && self.pending.has_key(name) {
+                level.remove(name).await?;
+                self.pending.confirm(&change.target, call.number);
+            }
             level.set(name, entry, condition).await
         };
-        let result = self.write_cluster(request).await;
-        change.end_write(result.as_ref().copied(), call);
+        let result = self.write_in_turn(slice::from_ref(&change), call, request).await;
+        let result = result.unwrap_or(Ok(false));
+        // A write that depends on the old value completes no removal of it.
+        let replaces = matches!(condition, SetCondition::Always | SetCondition::Absent);
+        change.end_write(result.as_ref().map(|&is_written| is_written && replaces), call);
         result
     }
 
@@ -89,13 +99,11 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         for (key, (name, _)) in keys.iter().zip(entries) {
             changes.push(self.begin(Some(key), Target::Key(name.clone()), call.number));
         }
-        let request = async {
-            for change in &changes {
-                change.wait_for_turn().await;
-            }
-            Ok(level.set_many(entries).await)
+        let request = async { Ok(level.set_many(entries).await) };
+        let Some(results) = self.write_in_turn(&changes, call, request).await else {
+            changes.into_iter().for_each(|change| change.end_write(Ok(false), call));
+            return Vec::new();
         };
-        let results = self.write_cluster(request).await;
         let mut results = results.unwrap_or_else(|error| vec![Err(error); keys.len()]);
         results.resize_with(keys.len(), || {
             Err(Error::BadReply("fewer outcomes than keys".to_owned()))
@@ -104,6 +112,28 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
             change.end_write(result.as_ref().map(|()| true), call);
         }
         results
+    }
+
+    /// Sends a write after the earlier detached ones. `None`: it was [superseded](WriteCall::is_superseded).
+    async fn write_in_turn<T>(
+        &self,
+        changes: &[Change<'_, K, V>],
+        call: &WriteCall,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Option<Result<T, Error>> {
+        let superseded = CancellationToken::new();
+        let request = async {
+            for change in changes {
+                change.wait_for_turn().await;
+            }
+            if call.is_superseded() {
+                // Without a result, which the breaker would count.
+                superseded.cancel();
+                std::future::pending::<()>().await;
+            }
+            request.await
+        };
+        superseded.run_until_cancelled(self.write_cluster(request)).await
     }
 
     /// Removes all values from the near level, and invalidates all in-flight reads.

@@ -29,7 +29,7 @@ async fn dropped_invalidations_are_completed_after_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropped_writes_are_sent_once_and_in_their_order() {
+async fn dropped_writes_keep_their_order_and_form_no_queue() {
     let world = World::new();
     let process = world.process();
     let cache = process.cache.cache();
@@ -41,7 +41,7 @@ async fn dropped_writes_are_sent_once_and_in_their_order() {
     sleep(SECOND).await;
     assert_eq!(cache.get(&1).await.unwrap().as_deref(), Some(&20));
     assert_eq!(cache.get(&2).await.unwrap(), None);
-    assert_eq!(world.requests_count(), 43);
+    assert_eq!(world.requests_count(), 7, "of each key only the first and the last write");
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,4 +64,19 @@ async fn a_dropped_conditional_write_that_fails_removes_nothing() {
     sleep(SECOND).await;
     process.link.set_down(false);
     assert_eq!(cache.get(&1).await.unwrap().as_deref(), Some(&1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_conditional_write_follows_a_pending_removal() {
+    let process = World::new().process();
+    let cache = process.cache.cache();
+    cache.set_many(vec![(1, 1), (2, 1)]).await;
+    process.link.set_down(true);
+    cache.remove_many(&[1, 2]).await;
+    process.link.set_down(false);
+    assert!(!cache.set_with(&1, 2, PutOptions::new().if_present()).await.unwrap());
+    assert!(cache.set_with(&2, 2, PutOptions::new().if_absent()).await.unwrap());
+    sleep(SECOND).await;
+    assert_eq!(cache.get(&1).await.unwrap(), None);
+    assert_eq!(cache.get(&2).await.unwrap().as_deref(), Some(&2));
 }
