@@ -2,9 +2,6 @@
 
 use crate::{ApplyError, Json, Value};
 
-/// A decimal number with more digits may not fit `f64`, and is then loaded as a text.
-const FLOAT_DIGITS_MAX: usize = 15;
-
 /// Returns `current * factor + amount`. `NULL` counts as 0.
 pub(crate) fn linear(current: &Value, factor: i64, amount: i64) -> Result<Value, ApplyError> {
     match current {
@@ -22,12 +19,9 @@ pub(crate) fn linear(current: &Value, factor: i64, amount: i64) -> Result<Value,
             let sum = Json::new(decimal(json.as_str(), factor, amount)?);
             sum.map(Value::Json).map_err(|_| ApplyError::Overflow)
         }
-        Value::Text(text) if text.len() > FLOAT_DIGITS_MAX => {
-            decimal(text, factor, amount).map(Value::Text)
-        }
-        Value::Text(_) | Value::Bool(_) | Value::Bytes(_) | Value::Timestamp(_) => {
-            Err(ApplyError::OtherType)
-        }
+        // Decimal types are stored as texts, and so are loaded numbers that do not fit `f64`.
+        Value::Text(text) => decimal(text, factor, amount).map(Value::Text),
+        Value::Bool(_) | Value::Bytes(_) | Value::Timestamp(_) => Err(ApplyError::OtherType),
     }
 }
 

@@ -2,8 +2,9 @@
 
 use scatterhoard_pending::{
     Answer, Batch, BatchNumber, Bucket, Change, ColumnChange, CombineError, DeadLetter,
-    DeadLetterId, DeadLetterSelection, ERROR_BYTES_MAX, Json, LetterBudget, Operation, Outcome,
-    POSSIBLY_WRITTEN, PendingRow, Query, Reply, Request, Row, RowContent, Value,
+    DeadLetterId, DeadLetterSelection, ERROR_BYTES_MAX, Json, LetterBudget, OPERATIONS_MAX,
+    Operation, Outcome, POSSIBLY_WRITTEN, PendingRow, Query, Reply, Request, Row, RowContent,
+    Value,
 };
 
 use crate::harness::{Harness, add, name, post};
@@ -127,7 +128,9 @@ fn reject_deletions(harness: &mut Harness, table: &str, count: i64, error: &str)
     let producer = harness.register();
     let row = |id: i64| Row::new(table, [("i", id)]).expect("valid");
     let operations: Vec<_> = (0..count).map(|id| (row(id), Operation::Delete)).collect();
-    let outcomes = harness.write(producer, 1, &operations);
+    let requests = (1..).zip(operations.chunks(OPERATIONS_MAX));
+    let outcomes: Vec<_> =
+        requests.flat_map(|(sequence, part)| harness.write(producer, sequence, part)).collect();
     while let Reply::Batch(batch) = harness.take(1) {
         for row in batch.rows.iter().map(|it| it.row.clone()) {
             harness.apply(Request::Reject { token: batch.token, number: batch.number, row, error });
@@ -182,6 +185,7 @@ fn an_addition_keeps_the_digits_of_a_decimal_number() {
     for (current, amount, sum) in cases {
         assert_eq!(ColumnChange::Add(amount).apply_to(&number(current)), Ok(number(sum)));
     }
+    assert_eq!(ColumnChange::Add(1).apply_to(&"19.99".into()), Ok("20.99".into()));
     assert!(ColumnChange::Add(1).apply_to(&number("[1.5]")).is_err());
     assert!(ColumnChange::Add(1).apply_to(&Value::Float(1e17)).is_err(), "it would be lost");
 }
