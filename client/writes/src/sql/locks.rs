@@ -39,8 +39,8 @@ impl<D: Dialect> Session<'_, D> {
         for (table, rows, used) in &groups {
             for &position in used {
                 let row = rows[position];
-                self.execute_text(ROLLBACK).await?;
                 self.select(table, row, &[], D::FOR_UPDATE).await.map_err(|it| it.at_row(row))?;
+                self.execute_text(ROLLBACK).await?;
             }
         }
         self.execute_text(wait).await?;

@@ -63,6 +63,27 @@ async fn a_batch_that_waits_for_a_row_holds_no_other_one() {
 }
 
 #[tokio::test]
+async fn a_batch_gives_up_the_row_that_it_has_waited_for_before_it_locks_a_lower_one() {
+    let app = Application::postgres(SCHEMA).await;
+    like_in_one_batch(&app, [1, 2, 3]).await;
+    let mut first = transaction(&app, "SELECT FROM posts WHERE id = 2 FOR UPDATE").await;
+    let worker = app.worker(&app.sink, &["posts"]).start();
+    let wait_for = async |query: &str| {
+        let waiting = format!("pg_stat_activity WHERE wait_event_type = 'Lock' AND {query}");
+        while app.select("count(*)", &waiting).await == "0" {
+            app.run("SELECT pg_sleep(0.02)").await;
+        }
+    };
+    wait_for("query LIKE 'SELECT __ FROM%'").await;
+    let mut second = transaction(&app, "SELECT FROM posts WHERE id = 1 FOR UPDATE").await;
+    first.execute("COMMIT").await.unwrap();
+    wait_for("query LIKE '%ORDER BY%'").await;
+    second.execute("SELECT FROM posts WHERE id = 2 FOR UPDATE NOWAIT; COMMIT").await.unwrap();
+    app.finish(worker).await;
+    assert_eq!(app.select("sum(likes)", "posts").await, "3");
+}
+
+#[tokio::test]
 async fn a_row_that_times_out_waits_and_is_named() {
     let app = Application::postgres(SCHEMA).await;
     app.run(
