@@ -380,7 +380,7 @@ impl Writes {
         Ok(self.load_with_defaults(row, load, no_defaults).await?.content)
     }
 
-    /// As [`Self::load`]. `defaults` is awaited only for a provisional row.
+    /// As [`Self::load`]. `defaults` is awaited only if a pending operation creates the row.
     pub(crate) async fn load_with_defaults<E, F>(
         &self,
         row: &Row<'_>,
@@ -399,10 +399,14 @@ impl Writes {
                 // A batch was confirmed meanwhile.
                 continue;
             }
-            let is_provisional = [&pending.frozen_changes, &pending.newer_changes]
-                .iter()
-                .any(|it| it.iter().any(|(change, _)| !only_increases(change)));
-            let defaults = if is_provisional { defaults.await? } else { RowContent::new() };
+            let has = |is_kind: fn(&Change) -> bool| {
+                let both = [&pending.frozen_changes, &pending.newer_changes];
+                both.iter().any(|it| it.iter().any(|(change, _)| is_kind(change)))
+            };
+            let is_provisional = has(|it| !only_increases(it));
+            let is_new = has(|it| matches!(it, Change::Put(_)))
+                && (content.is_none() || has(|it| *it == Change::Delete));
+            let defaults = if is_new { defaults.await? } else { RowContent::new() };
             let content = pending.combine_with_defaults(content, written, &defaults)?;
             return Ok(Loaded { content, is_provisional });
         }

@@ -101,13 +101,12 @@ impl<D: Dialect> Session<'_, D> {
             return self.delete_all(table, &rows).await;
         }
         let missing = self.update_all(table, &updates).await?;
-        match items[0].change {
+        let unmatched = match items[0].change {
             Change::Put(_) => self.create_all(table, &missing).await?,
-            change => {
-                for update in missing {
-                    self.check_unmatched(table, update.row, change).await?;
-                }
-            }
+            _ => rows_of(&missing),
+        };
+        for row in unmatched {
+            self.check_unmatched(table, row, items[0].change).await?;
         }
         Ok(())
     }
@@ -220,11 +219,12 @@ impl<D: Dialect> Session<'_, D> {
         Ok(missing)
     }
 
-    async fn create_all(
+    /// Returns the rows that an update did not match after their insertion.
+    async fn create_all<'u>(
         &mut self,
         table: &Table,
-        puts: &[Update<'_>],
-    ) -> Result<(), StatementError> {
+        puts: &[Update<'u>],
+    ) -> Result<Vec<&'u Row<'u>>, StatementError> {
         // Columns that a row does not set get their defaults, so each set of columns needs its own statement.
         let mut by_columns = BTreeMap::<String, Vec<TableRow>>::new();
         let mut relative = Vec::<(Update<'_>, Columns)>::new();
@@ -239,12 +239,13 @@ impl<D: Dialect> Session<'_, D> {
             let (rows, key_count) = (rows.iter().collect::<Vec<_>>(), puts[0].row.key().len());
             self.insert_all(table, &rows, key_count).await?;
         }
-        if !relative.is_empty() {
-            let updates: Vec<_> =
-                relative.iter().map(|(put, columns)| Update { columns, ..*put }).collect();
-            self.update_all(table, &updates).await?;
+        if relative.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(())
+        let updates: Vec<_> =
+            relative.iter().map(|(put, columns)| Update { columns, ..*put }).collect();
+        let missing = rows_of(&self.update_all(table, &updates).await?);
+        Ok(rows_of(puts).into_iter().filter(|row| missing.contains(row)).collect())
     }
 
     /// Inserts rows with equal columns: see [`insert_sql`].

@@ -83,6 +83,8 @@ pub(super) struct Table {
     pub(super) has_triggers: bool,
     /// True if a deletion changes rows that refer to this table.
     pub(super) has_cascades: bool,
+    /// True for a view of PostgreSQL, which may apply the policies of its tables.
+    pub(super) is_view: bool,
     /// True if policies apply to this user.
     pub(super) has_row_security: bool,
     /// True if a trigger of PostgreSQL runs before each update of a row, and can cancel it.
@@ -186,6 +188,8 @@ pub(super) enum Kind {
     LocalTime,
     /// Without a time zone.
     LocalTimestamp,
+    /// Ranges of these.
+    LocalRange,
     Timestamp,
     #[default]
     Other,

@@ -1,12 +1,18 @@
-//! Finds floating-point numbers that are not finite. serde_json writes them as `null`, without an error. Pure.
+//! Finds facts about a value that its JSON hides: the types of its fields, and floating-point numbers that are not finite.
+//! serde_json writes those as `null`, without an error. Pure.
+
+use std::any::type_name;
 
 use serde::ser::{self, Error as _};
 use serde::{Serialize, Serializer};
 use serde_json::Error;
 
+/// The names of the fields of a struct, and of the types that serialize them.
+pub(super) type FieldTypes = Vec<(&'static str, &'static str)>;
+
 /// # Errors
 /// The value contains NaN or an infinity. The error names the fields that lead to it.
-pub(super) fn check_finite(value: &(impl Serialize + ?Sized)) -> Result<(), Error> {
+pub(super) fn check_finite(value: &(impl Serialize + ?Sized)) -> Result<FieldTypes, Error> {
     value.serialize(Check::default())
 }
 
@@ -14,10 +20,12 @@ pub(super) fn check_finite(value: &(impl Serialize + ?Sized)) -> Result<(), Erro
 struct Check {
     /// The last key of a map.
     key: String,
+    fields: FieldTypes,
 }
 
 fn check_field(name: &str, value: &(impl Serialize + ?Sized)) -> Result<(), Error> {
-    check_finite(value).map_err(|error| Error::custom(format_args!("field {name}: {error}")))
+    let error = |error| Error::custom(format_args!("field {name}: {error}"));
+    check_finite(value).map(drop).map_err(error)
 }
 
 /// Implements methods that ignore their arguments.
@@ -30,7 +38,7 @@ macro_rules! accept {
 }
 
 impl Serializer for Check {
-    type Ok = ();
+    type Ok = FieldTypes;
     type Error = Error;
     type SerializeSeq = Self;
     type SerializeTuple = Self;
@@ -40,15 +48,19 @@ impl Serializer for Check {
     type SerializeStruct = Self;
     type SerializeStructVariant = Self;
 
-    fn serialize_f32(self, number: f32) -> Result<(), Error> {
+    fn serialize_f32(self, number: f32) -> Result<FieldTypes, Error> {
         self.serialize_f64(number.into())
     }
 
-    fn serialize_f64(self, number: f64) -> Result<(), Error> {
-        if number.is_finite() { Ok(()) } else { Err(Error::custom("the number is not finite")) }
+    fn serialize_f64(self, number: f64) -> Result<FieldTypes, Error> {
+        if number.is_finite() {
+            Ok(Vec::new())
+        } else {
+            Err(Error::custom("the number is not finite"))
+        }
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Error> {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<FieldTypes, Error> {
         check_finite(value)
     }
 
@@ -56,7 +68,7 @@ impl Serializer for Check {
         self,
         _name: &'static str,
         value: &T,
-    ) -> Result<(), Error> {
+    ) -> Result<FieldTypes, Error> {
         check_finite(value)
     }
 
@@ -66,11 +78,11 @@ impl Serializer for Check {
         _index: u32,
         _variant: &'static str,
         value: &T,
-    ) -> Result<(), Error> {
+    ) -> Result<FieldTypes, Error> {
         check_finite(value)
     }
 
-    accept! { () = ();
+    accept! { FieldTypes = Vec::new();
         serialize_bool(bool) serialize_i8(i8) serialize_i16(i16) serialize_i32(i32) serialize_i64(i64)
         serialize_i128(i128) serialize_u8(u8) serialize_u16(u16) serialize_u32(u32) serialize_u64(u64)
         serialize_u128(u128) serialize_char(char) serialize_str(&str) serialize_bytes(&[u8]) serialize_none()
@@ -88,14 +100,17 @@ impl Serializer for Check {
 macro_rules! check_parts {
     ($($name:ident::$method:ident($($field:ident)?) $check:ident),*) => {$(
         impl ser::$name for Check {
-            type Ok = ();
+            type Ok = FieldTypes;
             type Error = Error;
 
             fn $method<T: Serialize + ?Sized>(&mut self, $($field: &'static str,)? value: &T) -> Result<(), Error> {
-                $check($($field,)? value)
+                $(self.fields.push(($field, type_name::<T>()));)?
+                $check($($field,)? value).map(drop)
             }
 
-            accept! { () = (); end() }
+            fn end(self) -> Result<FieldTypes, Error> {
+                Ok(self.fields)
+            }
         }
     )*};
 }
@@ -110,7 +125,7 @@ check_parts! {
 }
 
 impl ser::SerializeMap for Check {
-    type Ok = ();
+    type Ok = FieldTypes;
     type Error = Error;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Error> {
@@ -121,5 +136,5 @@ impl ser::SerializeMap for Check {
         check_field(&self.key, value)
     }
 
-    accept! { () = (); end() }
+    accept! { FieldTypes = Vec::new(); end() }
 }

@@ -57,7 +57,9 @@ fn missed_form(value: &Value, column: &ColumnType) -> Option<&'static str> {
         }
         Kind::LocalTimestamp | Kind::Timestamp => (text.is_none(), "a Value::Timestamp"),
         Kind::Bytes => (text.is_none() || column.cast.is_none(), "bytes"),
-        Kind::Json | Kind::Money(_) | Kind::LocalTime | Kind::Other => return None,
+        Kind::Json | Kind::Money(_) | Kind::LocalTime | Kind::LocalRange | Kind::Other => {
+            return None;
+        }
     };
     (!is_canonical).then_some(form)
 }

@@ -1,5 +1,6 @@
 //! Conversion of rows to deserializable types. Pure.
 
+use std::any::type_name;
 use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 
@@ -50,24 +51,16 @@ pub(super) fn from_record<T: DeserializeOwned>(
     }
 }
 
-/// Returns the type of the field for each of these columns, without an end.
+/// Returns the names of the types that read these columns, up to the first error. None if `T` is converted from another type.
 #[cfg(feature = "cache")]
-pub(super) fn field_types<T: DeserializeOwned>(
+pub(super) fn reading_types<T: DeserializeOwned>(
     columns: &super::session::TableRow,
-) -> impl Iterator<Item = FieldType> + use<T> {
+) -> Vec<&'static str> {
     let record: Record =
         columns.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
     let reading = Reading::default();
     let _later_ones_are_unknown = T::deserialize(Columns(&record, &reading));
-    reading.types.take().into_iter().chain(std::iter::repeat(FieldType::Other))
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum FieldType {
-    /// An integer, `bool`, `String`, or `None`.
-    Plain,
-    Double,
-    Other,
+    if reading.row_type.get() == type_name::<T>() { reading.types.take() } else { Vec::new() }
 }
 
 /// One attempt to convert a row.
@@ -75,8 +68,9 @@ pub(super) enum FieldType {
 struct Reading {
     /// True if decimal types get texts.
     has_digits: bool,
+    row_type: Cell<&'static str>,
     /// For each column that was read.
-    types: RefCell<Vec<FieldType>>,
+    types: RefCell<Vec<&'static str>>,
     /// The position of the column that did not fit.
     failed: Cell<Option<usize>>,
 }
@@ -88,8 +82,8 @@ impl<'de> Columns<'de> {
     fn next<T>(&mut self, read: impl FnOnce(Column<'de>) -> Result<T, Error>) -> Result<T, Error> {
         let [(name, value), rest @ ..] = self.0 else { return Err(Error::custom("no column")) };
         self.0 = rest;
-        self.1.types.borrow_mut().push(FieldType::Other);
-        read(Column(value, self.1)).map_err(|error| {
+        self.1.types.borrow_mut().push(type_name::<T>());
+        read(Column { value, has_digits: self.1.has_digits }).map_err(|error| {
             self.1.failed.set(Some(self.1.types.borrow().len() - 1));
             Error::custom(format_args!("column {name}: {error}"))
         })
@@ -148,6 +142,7 @@ impl<'de> Deserializer<'de> for Columns<'de> {
         if self.0.len() == 1 && self.1.has_digits && expects_decimal(&visitor) {
             return self.only(|column| column.deserialize_any(visitor));
         }
+        self.1.row_type.set(type_name::<V::Value>());
         visitor.visit_map(self)
     }
 
@@ -199,12 +194,9 @@ impl<'de> Deserializer<'de> for Columns<'de> {
 }
 
 /// A value whose type depends on the field: SQLite has neither truth values nor JSON documents.
-struct Column<'de>(&'de Value, &'de Reading);
-
-impl Column<'_> {
-    fn note(&self, field: FieldType) {
-        *self.1.types.borrow_mut().last_mut().expect("added before the column is read") = field;
-    }
+struct Column<'de> {
+    value: &'de Value,
+    has_digits: bool,
 }
 
 type Document<'de> = serde_json::Deserializer<serde_json::de::StrRead<'de>>;
@@ -221,10 +213,9 @@ fn parse<'de, T>(
 
 /// Implements methods for numbers. Those that fit neither `i64` nor `f64` are texts.
 macro_rules! deserialize_numbers {
-    ($field:ident: $($method:ident => $visit:ident),*) => {$(
+    ($($method:ident => $visit:ident),*) => {$(
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-            self.note(FieldType::$field);
-            match self.0 {
+            match self.value {
                 Value::Text(text) => match text.parse() {
                     Ok(number) => visitor.$visit(number),
                     Err(_) => self.deserialize_any(visitor),
@@ -240,14 +231,14 @@ impl<'de> Deserializer<'de> for Column<'de> {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0 {
+        match self.value {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(*value),
             Value::Int(number) => match u64::try_from(*number) {
                 Ok(number) => visitor.visit_u64(number),
                 Err(_) => visitor.visit_i64(*number),
             },
-            Value::Float(number) if self.1.has_digits && expects_decimal(&visitor) => {
+            Value::Float(number) if self.has_digits && expects_decimal(&visitor) => {
                 visitor.visit_string(number.to_string())
             }
             Value::Float(number) => visitor.visit_f64(*number),
@@ -258,7 +249,7 @@ impl<'de> Deserializer<'de> for Column<'de> {
             Value::Timestamp(micros) => {
                 visitor.visit_string(timestamp_text(*micros).map_err(Error::custom)?)
             }
-            Value::Json(json) => match Digits::new(json.as_str()).filter(|_| self.1.has_digits) {
+            Value::Json(json) => match Digits::new(json.as_str()).filter(|_| self.has_digits) {
                 Some(digits) => digits.deserialize_any(visitor),
                 None => parse(json.as_str(), |json| json.deserialize_any(visitor)),
             },
@@ -266,8 +257,7 @@ impl<'de> Deserializer<'de> for Column<'de> {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.note(FieldType::Plain);
-        match self.0 {
+        match self.value {
             Value::Int(number @ 0..=1) => visitor.visit_bool(*number == 1),
             _ => self.deserialize_any(visitor),
         }
@@ -275,8 +265,7 @@ impl<'de> Deserializer<'de> for Column<'de> {
 
     /// The text that the database parses for the column.
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        self.note(FieldType::Plain);
-        match self.0 {
+        match self.value {
             Value::Int(number) => visitor.visit_string(number.to_string()),
             Value::Float(number) => visitor.visit_string(number.to_string()),
             Value::Bytes(bytes) => visitor.visit_string(hexadecimal(bytes)),
@@ -288,11 +277,8 @@ impl<'de> Deserializer<'de> for Column<'de> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0 {
-            Value::Null => {
-                self.note(FieldType::Plain);
-                visitor.visit_none()
-            }
+        match self.value {
+            Value::Null => visitor.visit_none(),
             Value::Json(json) if json.as_str() == "null" => visitor.visit_none(),
             _ => visitor.visit_some(self),
         }
@@ -312,7 +298,7 @@ impl<'de> Deserializer<'de> for Column<'de> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let json = match self.0 {
+        let json = match self.value {
             Value::Json(json) => json.as_str(),
             Value::Text(text) if text.starts_with('{') => text.as_str(),
             Value::Text(text) => return visitor.visit_enum(text.as_str().into_deserializer()),
@@ -322,7 +308,7 @@ impl<'de> Deserializer<'de> for Column<'de> {
     }
 
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.0 {
+        match self.value {
             Value::Text(text) => parse(text, |json| json.deserialize_any(visitor)),
             _ => self.deserialize_any(visitor),
         }
@@ -362,14 +348,12 @@ impl<'de> Deserializer<'de> for Column<'de> {
         visitor.visit_unit()
     }
 
-    deserialize_numbers! { Plain:
+    deserialize_numbers! {
         deserialize_i8 => visit_i8, deserialize_i16 => visit_i16, deserialize_i32 => visit_i32,
         deserialize_i64 => visit_i64, deserialize_i128 => visit_i128, deserialize_u8 => visit_u8,
         deserialize_u16 => visit_u16, deserialize_u32 => visit_u32, deserialize_u64 => visit_u64,
-        deserialize_u128 => visit_u128
+        deserialize_u128 => visit_u128, deserialize_f32 => visit_f32, deserialize_f64 => visit_f64
     }
-    deserialize_numbers! { Other: deserialize_f32 => visit_f32 }
-    deserialize_numbers! { Double: deserialize_f64 => visit_f64 }
 
     forward_to_deserialize_any! { char str bytes byte_buf unit unit_struct identifier }
 }

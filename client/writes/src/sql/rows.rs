@@ -55,7 +55,7 @@ impl<D: Dialect> Session<'_, D> {
             let table = self.table(row.table()).await?;
             self.check_key(&table, row)?;
             let is_matched = match change {
-                Change::Put(columns) => return self.put(Update { row, columns, factors }).await,
+                Change::Put(columns) => self.put(Update { row, columns, factors }).await?,
                 Change::Update(columns) => self.update(Update { row, columns, factors }).await?,
                 Change::Delete | Change::Statement { .. } => {
                     let delete = Template::new(format!("DELETE FROM {} AS target", table.name), []);
@@ -96,6 +96,7 @@ impl<D: Dialect> Session<'_, D> {
             (true, _) if !D::IS_REMOTE => return Ok(()),
             (true, _) => "a trigger, a rule or row-level security has skipped it",
             (false, true) => "its row does not exist, or row-level security hides it",
+            (false, false) if table.is_view => "its row does not exist, or the view hides it",
             (false, false) if is_deletion || self.origin != Origin::Queue => return Ok(()),
             (false, false) => "its row does not exist",
         };
@@ -138,25 +139,22 @@ impl<D: Dialect> Session<'_, D> {
     }
 
     /// Creates the row if it does not exist. The update comes first: an `INSERT` would need a value for each `NOT NULL`
-    /// column, also if the row exists.
-    async fn put(&mut self, update: Update<'_>) -> Result<(), StatementError> {
+    /// column, also if the row exists. Returns false if the last update has changed no row.
+    async fn put(&mut self, update: Update<'_>) -> Result<bool, StatementError> {
         if self.update(update).await? {
-            return Ok(());
+            return Ok(true);
         }
         let table = self.table(update.row.table()).await?;
         if table.can_skip_updates
             && self.select(&table, update.row, &[], D::FOR_UPDATE).await?.is_some()
         {
             // A trigger has skipped the update, or another transaction has just created the row.
-            return self.update(update).await.map(drop);
+            return self.update(update).await;
         }
         let (new_row, relative) = update.for_new_row()?;
         let key_count = update.row.key().len();
         self.insert(&table, &new_row, key_count).await?;
-        if !relative.is_empty() {
-            self.update(Update { columns: &relative, ..update }).await?;
-        }
-        Ok(())
+        Ok(relative.is_empty() || self.update(Update { columns: &relative, ..update }).await?)
     }
 
     /// See [`insert_sql`].

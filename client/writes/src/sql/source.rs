@@ -19,6 +19,7 @@ use super::{AnyDatabase, with_database};
 use crate::writes::Loaded;
 use crate::{Reason, SqlSink, TransactionalSink as _, WriteError, Writes};
 
+mod exact;
 mod store;
 
 use store::LastReads;
@@ -234,11 +235,11 @@ impl<K: Key, V: Serialize + DeserializeOwned + Send + Sync> DataSource<K, V> for
         let row = (self.row)(key).map_err(WriteError::from)?;
         let fields =
             Fields::new(value).map_err(|error| WriteError::InvalidJson(error.to_string()))?;
-        let mut columns = self.columns::<V>(&row, &fields).await;
+        let mut columns = self.columns(&row, value, &fields).await;
         if let Err(WriteError::Rejected(_)) = columns {
             // The table may have changed.
             self.catalog().expire();
-            columns = self.columns::<V>(&row, &fields).await;
+            columns = self.columns(&row, value, &fields).await;
         }
         self.write(row, Operation::Put(columns?)).await
     }

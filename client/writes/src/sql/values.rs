@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use chrono::{DateTime, NaiveDateTime, Utc};
+use chrono::{DateTime, FixedOffset, NaiveDateTime, Utc};
 use scatterhoard_pending::{Json, Value};
 
 use super::numbers::number;
@@ -80,13 +80,18 @@ impl TimeForm {
             Self::WithOffset => time.to_rfc3339(),
             Self::WithoutOffset => time.format("%FT%T%.f").to_string(),
         };
+        // Another offset is that of the connection, which would read a time without one as a local time.
+        let parse = |text: &str| match text.parse::<DateTime<FixedOffset>>() {
+            Ok(time) if time.offset().local_minus_utc() != 0 => None,
+            _ => parse_time(text),
+        };
         match value {
-            Value::Text(time) => Some(text(parse_time(time)?).into()),
+            Value::Text(time) => Some(text(parse(time)?).into()),
             Value::Timestamp(micros) => Some(text(timestamp(*micros).ok()?).into()),
             Value::Json(json) => {
                 let mut times: Vec<Option<String>> = serde_json::from_str(json.as_str()).ok()?;
                 for time in times.iter_mut().flatten() {
-                    *time = text(parse_time(time)?);
+                    *time = text(parse(time)?);
                 }
                 document(&serde_json::to_string(&times).ok()?).map(Value::Json)
             }

@@ -42,6 +42,33 @@ async fn rows_that_a_policy_hides_are_reported_or_wait() {
 }
 
 #[tokio::test]
+async fn a_policy_or_a_view_swallows_no_part_of_a_put_or_deletion() {
+    let log = Log::start();
+    let app = Application::postgres(
+        "CREATE TABLE posts (id bigint PRIMARY KEY, likes bigint DEFAULT 0); INSERT INTO posts VALUES (1); \
+         CREATE VIEW recent AS SELECT * FROM posts WHERE id > 9; \
+         CREATE ROLE worker; GRANT ALL ON ALL TABLES IN SCHEMA public TO worker; \
+         ALTER TABLE posts ENABLE ROW LEVEL SECURITY; CREATE POLICY shown ON posts FOR SELECT USING (true); \
+         CREATE POLICY added ON posts FOR INSERT WITH CHECK (true)",
+    )
+    .await;
+    let sink = app.connect("options[role]=worker").await;
+    for ids in [&[1][..], &[2], &[1, 2, 3]] {
+        for &id in ids {
+            app.writes.put(row("posts", id), [("id", id)]).await.unwrap();
+            let likes = Counter::new("posts", "likes").row("id", id).with_group(0);
+            app.writes.add(likes, 100).await.unwrap();
+        }
+        assert_eq!(app.flush(&sink, "posts").await.rejected_rows, ids.len() as u64);
+    }
+    for id in [1, 2] {
+        app.writes.delete(row("recent", id)).await.unwrap();
+    }
+    app.flush(&sink, "recent").await;
+    assert_eq!(log.count("the view hides it"), 1);
+}
+
+#[tokio::test]
 async fn a_key_in_another_form_gets_a_warning_or_is_rejected() {
     let uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
     let cases: [(&str, Value, Value); 6] = [

@@ -10,7 +10,7 @@ use rust_decimal::Decimal;
 use scatterhoard_client::cache::DataSource;
 use scatterhoard_writes::{SqlSource, Statement};
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value as Document, json};
 
 use crate::application::{Application, row, seeds};
@@ -23,7 +23,7 @@ const COMMON: [(&str, &str); 12] = [
     ("numeric(10,2)", "19.99|10"),
     ("real", "19.99"),
     ("double precision", "0.1234567890123|1e300"),
-    ("text", "'a'|'017'|'1.50'|'{\"theme\": \"dark\", \"size\": 1.50}'"),
+    ("text", "NULL|'a'|'017'|'1.50'|'{\"theme\": \"dark\", \"size\": 1.50}'"),
     ("json", "'{\"theme\": \"dark\", \"size\": 1.50}'|'null'|'[19.99, 1]'"),
     (
         "jsonb",
@@ -69,7 +69,7 @@ struct Flattened<T> {
     part: Option<Plain<T>>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Settings {
     theme: String,
     #[serde(default)]
@@ -81,6 +81,63 @@ struct Settings {
 enum Untagged {
     Number(f64),
     Text(String),
+}
+
+fn null_as_default<'de, D: Deserializer<'de>, T: Field + Default>(
+    column: D,
+) -> Result<T, D::Error> {
+    Ok(Option::deserialize(column)?.unwrap_or_default())
+}
+
+/// Drops the last digits of a decimal number or a time.
+fn shortened<S: Serializer>(field: &impl Serialize, to: S) -> Result<S::Ok, S::Error> {
+    match json!(field) {
+        Document::String(text) => to.serialize_str(&text.replace("456", "").replace("99", "9")),
+        other => other.serialize(to),
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "T: Field + Default")]
+struct NullAsDefault<T> {
+    #[serde(deserialize_with = "null_as_default")]
+    v: T,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "T: Field")]
+struct Shortened<T> {
+    #[serde(serialize_with = "shortened")]
+    v: T,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "T: Field + Default")]
+struct Unread<T> {
+    #[serde(skip_deserializing)]
+    v: T,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(bound = "T: Field + Default", from = "Plain<T>")]
+struct Converted<T> {
+    v: T,
+}
+
+impl<T: Default> From<Plain<T>> for Converted<T> {
+    fn from(_: Plain<T>) -> Self {
+        Self { v: T::default() }
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(from = "String")]
+struct Upper(String);
+
+impl From<String> for Upper {
+    fn from(text: String) -> Self {
+        Self(text.to_uppercase())
+    }
 }
 
 fn source(app: &Application, table: &str) -> SqlSource<i64> {
@@ -98,16 +155,20 @@ struct Checker<'a> {
 }
 
 impl Checker<'_> {
-    async fn check<T: Field>(&mut self) {
+    async fn check<T: Field + Default>(&mut self) {
         for (table, declared, literal) in self.tables.clone() {
             let mut source = source(self.app, &table);
             if self.rng.random() {
                 source = source.write_behind(&self.app.writes);
             }
             let before = self.app.select("v", &table).await;
-            let stored = match self.rng.random_range(0..3) {
-                0 => store_again::<Plain<Option<T>>>(&source).await,
-                1 => store_again::<Skipping<T>>(&source).await,
+            let stored = match self.rng.random_range(0..8) {
+                0 | 1 => store_again::<Plain<Option<T>>>(&source).await,
+                2 => store_again::<Skipping<T>>(&source).await,
+                3 => store_again::<NullAsDefault<T>>(&source).await,
+                4 => store_again::<Shortened<T>>(&source).await,
+                5 => store_again::<Unread<T>>(&source).await,
+                6 => store_again::<Converted<T>>(&source).await,
                 _ => store_again::<Flattened<T>>(&source).await,
             };
             let Some(name) = stored else { continue };
@@ -155,7 +216,8 @@ async fn storing_a_loaded_row_changes_nothing() {
             macro_rules! check {
                 ($($field:ty),*) => { $(Box::pin(checker.check::<$field>()).await;)* };
             }
-            check!(bool, i64, f32, f64, String, Document, Decimal, BigDecimal, Untagged, Settings);
+            check!(bool, i64, f32, f64, String, Upper, Document, Decimal, BigDecimal, Settings);
+            check!(Option<Untagged>);
             check!(DateTime<Utc>, NaiveDateTime, Vec<Decimal>, Vec<u8>, HashMap<String, Document>);
             assert!(checker.stored_count > 3 * tables.len(), "{}", checker.stored_count);
             let database = if app.is_postgres() { "PostgreSQL" } else { "SQLite" };

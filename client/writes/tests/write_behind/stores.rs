@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use scatterhoard_client::cache::{AfterStore, Cache, DataSource as _};
-use scatterhoard_writes::{List, SqlSource};
+use scatterhoard_writes::{List, SqlSink, SqlSource};
 use serde::{Deserialize, Serialize};
+use sqlx::Executor as _;
 
 use crate::application::{Application, row};
 use crate::log::Log;
@@ -118,4 +119,82 @@ async fn a_list_that_was_stored_unchanged_accepts_further_elements() {
     }
     app.flush(&app.sink, "users").await;
     assert_eq!(app.select("token || settings::text", "users WHERE id = 1").await, "[1,2,3][3]");
+}
+
+#[tokio::test]
+async fn a_plain_field_keeps_the_computed_default_of_a_pending_row() {
+    #[derive(Serialize, Deserialize)]
+    struct Invited {
+        #[serde(default)]
+        token: String,
+    }
+    let schema =
+        "CREATE TABLE users (id bigint PRIMARY KEY, name text, token text DEFAULT (upper('a')))";
+    for app in Application::both(schema).await {
+        let source = users(&app).write_behind(&app.writes);
+        app.writes.put(row("users", 3), [("name", "cy")]).await.unwrap();
+        let user: Invited = source.load(&3).await.unwrap().unwrap();
+        source.store(&3, &user).await.unwrap();
+        app.flush(&app.sink, "users").await;
+        assert_eq!(app.select("token", "users").await, "A");
+    }
+}
+
+#[tokio::test]
+async fn a_store_of_plain_fields_reads_no_row() {
+    #[derive(Default, Serialize, Deserialize)]
+    struct Order {
+        id: i64,
+        note: Option<String>,
+        price: rust_decimal::Decimal,
+        total: bigdecimal::BigDecimal,
+        paid: chrono::DateTime<chrono::Utc>,
+    }
+    let app = Application::postgres(
+        "CREATE TABLE users (id bigserial PRIMARY KEY, note text, price numeric(9,2), total numeric(9,2), paid timestamptz); \
+         CREATE ROLE producer; GRANT SELECT ON scatterhoard_migrations TO producer",
+    )
+    .await;
+    let log = Log::start();
+    let sink = app.connect("options[role]=producer").await;
+    let source = SqlSource::new(sink, |&id| Ok(row("users", id))).write_behind(&app.writes);
+    source.store(&0_i64, &Order::default()).await.unwrap();
+    assert_eq!(log.count("current row is unknown"), 0);
+    source.store(&0, &serde_json::json!({ "note": "any type" })).await.unwrap();
+    assert_eq!(log.count("current row is unknown"), 1);
+}
+
+#[tokio::test]
+async fn a_load_needs_no_right_for_the_type_of_a_default() {
+    let app = Application::postgres(
+        "CREATE SCHEMA types; CREATE TYPE types.state AS ENUM ('new'); \
+         CREATE TABLE users (id bigint PRIMARY KEY, name text, state types.state DEFAULT 'new'); \
+         INSERT INTO users VALUES (1); CREATE ROLE reader; GRANT SELECT ON ALL TABLES IN SCHEMA public TO reader",
+    )
+    .await;
+    let sink = app.connect("options[role]=reader").await;
+    for id in [1, 2] {
+        app.writes.put(row("users", id), [("name", "cy")]).await.unwrap();
+        let user = sink.load_with_pending(&app.writes, &row("users", id)).await.unwrap().unwrap();
+        assert_eq!(user["name"], "cy".into());
+    }
+}
+
+#[tokio::test]
+async fn a_time_without_an_offset_is_not_loaded_from_another_zone() {
+    #[derive(Serialize, Deserialize)]
+    struct Seen {
+        at: chrono::NaiveDateTime,
+    }
+    let app = Application::postgres(
+        "CREATE TABLE users (id bigint PRIMARY KEY, at timestamptz); INSERT INTO users VALUES (1, '2026-06-01 12:00Z')",
+    )
+    .await;
+    let pool = sqlx::postgres::PgPoolOptions::new().after_connect(|connection, _| {
+        Box::pin(async { connection.execute("SET TIME ZONE 'Europe/Berlin'").await.map(drop) })
+    });
+    let sink = SqlSink::postgres(pool.connect(&app.server().url()).await.unwrap()).await.unwrap();
+    let loaded: Result<Option<Seen>, _> =
+        SqlSource::new(sink, |&id: &i64| Ok(row("users", id))).load(&1).await;
+    assert!(loaded.is_err_and(|error| error.to_string().contains("column at")));
 }

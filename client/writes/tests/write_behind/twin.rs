@@ -38,7 +38,7 @@ const COMMON: [Type; 5] = [
     plain("timestamptz", "2026-06-01T12:00:00Z|2026-06-01 12:00:00.5 +0200"),
 ];
 
-const OF_POSTGRES: [Type; 9] = [
+const OF_POSTGRES: [Type; 10] = [
     exact("numeric(6,2)", "@::numeric(20,6)", "19.99|-0.5|!1.005|!100000"),
     exact("money", "@::numeric::numeric(20,6)", "19.99|3|!1.005"),
     exact("real", "@::text::numeric(20,6)", "0.5|19.99|!16777217"),
@@ -49,7 +49,8 @@ const OF_POSTGRES: [Type; 9] = [
         compared: "@::timestamptz",
         texts: "2026-06-01 12:00|2026-06-01T12:00:00Z|2026-06-01 12:00:00 UTC|June 1, 2026 1:00 PM|\
                 2026-06-01 12:00:00-00:00|!2026-06-01T12:00:00+02:00|!2026-06-01 12:00:00 -0200|\
-                !2026-06-01T12:00+02|!2026-06-01 12:00 Europe/Berlin|!20260601T120000+0200|!2026-06-01+02",
+                !2026-06-01T12:00+02|!2026-06-01 12:00 Europe/Berlin|!20260601T120000+0200|\
+                !20260601 1200-05|!2026-06-01+02",
     },
     Type {
         declared: "date",
@@ -58,6 +59,12 @@ const OF_POSTGRES: [Type; 9] = [
         texts: "2026-06-01|2026-06-02 00:00|!2026-06-01 12:00|!2026-06-01 00:00 EST",
     },
     Type { declared: "time", of_twin: "timetz", compared: "@::timetz", texts: "12:00|!12:00+02" },
+    Type {
+        declared: "tsrange",
+        of_twin: "tstzrange",
+        compared: "lower(@)::timestamptz",
+        texts: "[2026-06-01,2026-06-02)|empty|(-infinity,)|![2026-06-01 12:00+02,)",
+    },
     plain("inet", "192.0.2.1|::1|x"),
     plain("integer[]", "{1,2}|{}|{a}"),
 ];

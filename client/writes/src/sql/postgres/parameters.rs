@@ -98,6 +98,10 @@ fn is_changed_by(value: &Value, column: &ColumnType) -> bool {
             text.ends_with(' ') || is_longer(text, length)
         }
         (Value::Text(text), Kind::LocalTimestamp | Kind::LocalTime) => zone(text) > harmless_zone,
+        (Value::Text(text), Kind::LocalRange) => {
+            let mut bounds = text.split(['[', '(', ',', '"', ')', ']']);
+            bounds.any(|bound| zone(bound.trim()) > harmless_zone)
+        }
         (Value::Text(text), Kind::Date) => zone(text) > Zone::Utc || has_time(text),
         _ => false,
     }

@@ -6,7 +6,7 @@
 /// Words that are no zones. Three or more of their first letters are, too.
 const WORDS: &str = "january february march april may june july august september october november december \
     monday tuesday wednesday thursday friday saturday sunday am pm ad bc at on t j \
-    infinity epoch now today tomorrow yesterday allballs";
+    infinity epoch now today tomorrow yesterday allballs empty";
 
 const UTC_WORDS: [&str; 8] = ["z", "zulu", "ut", "utc", "uct", "gmt", "etc", "universal"];
 
@@ -58,7 +58,9 @@ fn time_of_day(text: &str) -> Option<std::ops::Range<usize>> {
         let follows_t = text[..start]
             .strip_suffix('t')
             .is_some_and(|it| it.ends_with(|it: char| it.is_ascii_digit()));
-        let is_compact = follows_t || (start > 0 && time.find('.').unwrap_or(time.len()) == 6);
+        let follows_date = text[..start].matches(|it: char| it.is_ascii_digit()).count() >= 5;
+        let length = time.find('.').unwrap_or(time.len());
+        let is_compact = follows_t || (follows_date && matches!(length, 4 | 6));
         (time.contains(':') || is_compact).then_some(start..start + time.len())
     })
 }

@@ -41,8 +41,8 @@ async fn with_base_types(
 /// The columns of the table `$1`, each with the facts about the table.
 ///
 /// The bits of `tgtype`: 1 for each row, 2 before, 4 insertions, 8 deletions, 16 updates. A default is constant if its tree has
-/// no call, no keyword like `CURRENT_DATE`, and no cast like `'now'::text::date`. Rejected: `pg_proc`, which some databases hide,
-/// and `pg_partition_tree`, which waits for the lock of each partition.
+/// no call, no keyword like `CURRENT_DATE`, and no cast like `'now'::text::date`, and if the user may name its type. Rejected:
+/// `pg_proc`, which some databases hide, and `pg_partition_tree`, which waits for the lock of each partition.
 const COLUMNS: &str = "WITH RECURSIVE parts (id) AS (SELECT $1::regclass::oid \
     UNION SELECT inhrelid FROM pg_inherits JOIN parts ON inhparent = id), \
     triggers AS (SELECT tgtype FROM pg_trigger JOIN parts ON tgrelid = id WHERE NOT tgisinternal) \
@@ -50,7 +50,8 @@ const COLUMNS: &str = "WITH RECURSIVE parts (id) AS (SELECT $1::regclass::oid \
     attidentity = 'a' AS is_identity, attidentity <> '' AS has_sequence, attgenerated <> '' AS is_generated, \
     CASE WHEN attgenerated = '' THEN pg_get_expr(tree, 0) END AS expression, \
     relkind = 'v' OR EXISTS (SELECT FROM triggers WHERE tgtype & 7 = 7) AS has_hidden_defaults, \
-    tree::text !~ 'SQLVALUEFUNCTION|COERCEVIAIO|:funcformat [03]' AS is_constant, scale(0::money::numeric) AS money_scale, \
+    tree::text !~ 'SQLVALUEFUNCTION|COERCEVIAIO|:funcformat [03]' AND has_schema_privilege(typnamespace, 'USAGE') \
+    AS is_constant, scale(0::money::numeric) AS money_scale, \
     EXISTS (SELECT FROM pg_index WHERE indrelid = attrelid AND indisunique AND attnum = ANY (indkey) \
     AND (indpred IS NOT NULL OR NOT indimmediate)) AS has_special_index, \
     EXISTS (SELECT FROM pg_constraint WHERE confrelid = $1::regclass AND attnum = ANY (confkey) \
@@ -58,7 +59,7 @@ const COLUMNS: &str = "WITH RECURSIVE parts (id) AS (SELECT $1::regclass::oid \
     relkind NOT IN ('r', 'p') OR relhasrules OR EXISTS (SELECT FROM triggers WHERE tgtype & 1 = 1) AS has_triggers, \
     EXISTS (SELECT FROM triggers WHERE tgtype & 19 = 19) AS can_skip_updates, \
     relhasrules OR EXISTS (SELECT FROM triggers WHERE tgtype & 11 = 11) AS can_skip_deletions, \
-    row_security_active(attrelid) AS has_row_security, \
+    row_security_active(attrelid) AS has_row_security, relkind = 'v' AS is_view, \
     EXISTS (SELECT FROM pg_constraint WHERE confrelid = $1::regclass \
     AND confdeltype IN ('c', 'n', 'd')) AS has_cascades \
     FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid JOIN pg_type ON pg_type.oid = atttypid \
@@ -78,6 +79,7 @@ pub(super) async fn table(
     for row in with_base_types(connection, COLUMNS, table.name.as_str().into()).await? {
         table.has_triggers = row.try_get("has_triggers")?;
         table.has_cascades = row.try_get("has_cascades")?;
+        table.is_view = row.try_get("is_view")?;
         table.has_row_security = row.try_get("has_row_security")?;
         table.can_skip_updates = row.try_get("can_skip_updates")?;
         table.can_skip_deletions = row.try_get("can_skip_deletions")?;
@@ -141,6 +143,7 @@ fn kind(name: &str, modifier: i32) -> Kind {
         "citext" => Kind::CaselessText,
         "uuid" => Kind::Uuid,
         "time without time zone" => Kind::LocalTime,
+        "tsrange" | "tsmultirange" => Kind::LocalRange,
         "bytea" => Kind::Bytes,
         "json" | "jsonb" => Kind::Json,
         "date" => Kind::Date,

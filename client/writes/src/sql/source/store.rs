@@ -13,13 +13,13 @@ use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
+use super::exact::{is_exact, plain_types};
 use super::{Omissions, Queue, SqlSource};
 use crate::sql::catalog::{ColumnDefault, ColumnType, Kind, Table};
 use crate::sql::database::{Database, Failure};
 use crate::sql::dialect::{Dialect, Usage};
 use crate::sql::fields::{Fields, has_documents, struct_fields};
 use crate::sql::loads::Form;
-use crate::sql::record::{FieldType, field_types};
 use crate::sql::rows::parameter;
 use crate::sql::session::TableRow;
 use crate::sql::values::document;
@@ -35,9 +35,6 @@ const ROW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// After a failure to read, writes through a queue do not wait for the database for this time.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-
-/// Decimal types hold at least so many digits after the point, with those before it that amounts have.
-const EXACT_SCALE_MAX: i64 = 8;
 
 /// Lets writes through a queue continue while the database is down.
 #[derive(Default)]
@@ -58,6 +55,7 @@ impl<K> SqlSource<K> {
     pub(super) async fn columns<V: Serialize + DeserializeOwned>(
         &self,
         row: &Row<'static>,
+        stored: &V,
         fields: &Fields,
     ) -> Result<TableRow, WriteError> {
         let table = self.table(row.table()).await?;
@@ -75,11 +73,15 @@ impl<K> SqlSource<K> {
         };
         self.check_omissions(row, fields, &table, declared.unwrap_or_default().iter().copied())?;
         fields.check_types::<V>(&columns, &table).map_err(invalid)?;
-        let is_exact =
-            columns.iter().zip(field_types::<V>(&columns)).all(|((name, value), field)| {
-                let column = table.column(name.as_str()).ok().filter(|it| self.is_writable(it));
-                column.is_none_or(|column| is_exact(field, value, column))
-            });
+        let types = plain_types(stored, &columns);
+        let is_exact = columns.iter().zip(types).all(|((name, value), field_type)| {
+            let column = table.column(name.as_str()).ok().filter(|it| self.is_writable(it));
+            column.is_none_or(|column| {
+                // The value may be from a pending row that lacks the default.
+                (!column.default.is_computed() || row.key().any(|(key, _)| key == *name))
+                    && field_type.is_some_and(|it| is_exact(it, value, column))
+            })
+        });
         columns.retain(|(name, _)| {
             !self.is_read_only(name.as_str())
                 && table.column(name.as_str()).ok().is_none_or(|it| self.is_writable(it))
@@ -269,26 +271,6 @@ impl Current {
             }
             true
         });
-    }
-}
-
-/// Returns true if only this value of the column is loaded as this field.
-fn is_exact(field: FieldType, value: &Value, column: &ColumnType) -> bool {
-    let is_postgres = column.cast.is_some();
-    match (field, column.kind) {
-        (_, Kind::Json) => false,
-        _ if *value == Value::Null => field == FieldType::Plain && !column.default.is_computed(),
-        (FieldType::Plain, Kind::Text(_) | Kind::PaddedText(_)) => matches!(value, Value::Text(_)),
-        (FieldType::Plain, _) => {
-            !column.is_array && (is_postgres || !matches!(value, Value::Text(_)))
-        }
-        (FieldType::Double, kind) => matches!(kind, Kind::Real | Kind::Double),
-        // PostgreSQL has one spelling for each of their values.
-        (_, Kind::Bytes | Kind::Uuid | Kind::Date | Kind::Timestamp | Kind::LocalTimestamp) => {
-            is_postgres
-        }
-        (_, Kind::Numeric(Some(..=EXACT_SCALE_MAX))) => matches!(value, Value::Text(_)),
-        (FieldType::Other, _) => false,
     }
 }
 
