@@ -39,4 +39,9 @@ impl Release {
     pub(crate) fn writer(self) -> PathBuf {
         release_path(self.commit, "hoard-writer")
     }
+
+    /// The recorded `producer.rs` with its libraries, which is built first if it is missing.
+    pub(crate) fn producer(self) -> PathBuf {
+        release_path(self.commit, "producer")
+    }
 }

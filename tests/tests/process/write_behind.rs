@@ -41,16 +41,18 @@ struct Additions {
 
 #[test]
 fn acknowledged_additions_are_counted_once_while_processes_are_killed() {
-    count_while_processes_are_killed([hoard_writer_path(); 2]);
+    count_while_processes_are_killed([hoard_writer_path(); 2], None);
 }
 
 #[test]
-fn the_released_writer_shares_a_queue_with_the_current_one() {
-    count_while_processes_are_killed([&V0_1_3.writer(), hoard_writer_path()]);
+fn the_released_writer_and_producer_share_a_queue_with_the_current_ones() {
+    let writers = [&V0_1_3.writer(), hoard_writer_path()];
+    count_while_processes_are_killed(writers, Some(&V0_1_3.producer()));
 }
 
-/// Runs a worker of each program. Each is killed between a commit and its confirmation.
-fn count_while_processes_are_killed(programs: [&Path; 2]) {
+/// Runs a worker of each program. Each is killed between a commit and its confirmation. `producer` runs beside the
+/// producers of this process.
+fn count_while_processes_are_killed(programs: [&Path; 2], producer: Option<&Path>) {
     let kills_count =
         std::env::var("KILLS").map_or(KILLS_COUNT, |count| count.parse().expect("a number"));
     let seed = 20_261_223;
@@ -69,13 +71,21 @@ fn count_while_processes_are_killed(programs: [&Path; 2]) {
     let additions: Arc<[Additions]> = (0..POSTS_COUNT).map(|_| Additions::default()).collect();
     let stop = Arc::new(AtomicBool::new(false));
     let client = runtime.block_on(Client::connect(cluster.addresses())).expect("it is ready");
-    let producers: Vec<_> = (0..PRODUCERS_COUNT)
+    let mut producers: Vec<_> = (0..PRODUCERS_COUNT)
         .map(|number| {
             let writes = Writes::builder(client.clone()).build();
             let (additions, stop) = (Arc::clone(&additions), Arc::clone(&stop));
             runtime.spawn(add_likes(writes, additions, stop, seed + number))
         })
         .collect();
+    if let Some(path) = producer {
+        let program =
+            cluster.start_program("producer", Command::new(path).args(cluster.addresses()));
+        let stop = Arc::clone(&stop);
+        assert_eq!(program.receive_line(), "connected");
+        let additions = Arc::clone(&additions);
+        producers.push(runtime.spawn_blocking(move || add_likes_by(program, &additions, &stop)));
+    }
     let mut spared = Vec::from(programs);
     for round in 0.. {
         if round >= kills_count && spared.is_empty() {
@@ -334,6 +344,25 @@ async fn add_likes(writes: Writes, additions: Arc<[Additions]>, stop: Arc<Atomic
         count.fetch_add(1, Ordering::Relaxed);
         tokio::time::sleep(Duration::from_millis(random.random_range(0..200))).await;
     }
+}
+
+/// Likes all posts in rounds, by the recorded `producer.rs`.
+fn add_likes_by(mut producer: Program, additions: &[Additions], stop: &AtomicBool) {
+    let mut acknowledged_sum = 0;
+    while !stop.load(Ordering::Relaxed) {
+        (0..POSTS_COUNT).for_each(|id| producer.send_line(&id.to_string()));
+        for _ in 0..POSTS_COUNT {
+            let line = producer.receive_line();
+            let (id, outcome) = line.split_once(' ').expect("two parts");
+            let additions = &additions[id.parse::<usize>().expect("a number")];
+            additions.acknowledged.fetch_add((outcome == "acknowledged").into(), Ordering::Relaxed);
+            additions.in_doubt.fetch_add((outcome == "in doubt").into(), Ordering::Relaxed);
+            acknowledged_sum += i64::from(outcome == "acknowledged");
+        }
+        sleep_for(Duration::from_millis(200));
+    }
+    println!("{acknowledged_sum} additions of the released producer acknowledged");
+    assert!(acknowledged_sum > POSTS_COUNT, "too little was done to judge");
 }
 
 async fn has_no_pending_likes(writes: &Writes) -> bool {
