@@ -1,6 +1,9 @@
 """A cached function returns what the plain one returns: examples, and generated values and signatures."""
 
+import contextlib
 import enum
+import functools
+import importlib
 import inspect
 import itertools
 import json
@@ -432,3 +435,59 @@ def test_a_field_that_the_reader_has_removed_stays_removed(removed, is_excluded)
     row = old(1, removed)
     row.later = None
     assert vars(Codec("msgpack", new).decode(Codec("msgpack", old).encode(row))) == {"id": 1, "later": None}
+
+
+def test_a_field_that_is_excluded_in_an_inner_dataclass_causes_the_warning(caplog):
+    @dataclass
+    class Inner:
+        password: Annotated[str, pydantic.Field(exclude=True)] = ""
+
+    class Outer(pydantic.BaseModel):
+        logins: list[Inner]
+
+    codec = Codec("msgpack", Outer)
+    assert codec.encode(Outer(logins=[Inner()])) and not caplog.messages
+    assert codec.encode(Outer(logins=[Inner("s3cret")]))
+    (message,) = caplog.messages
+    assert "Outer" in message and "logins" in message
+
+
+@pytest.fixture(scope="module")
+def released_codec(tmp_path_factory):
+    """The class `Codec` of release 0.1.3."""
+    folder, package = tmp_path_factory.mktemp("release"), types.ModuleType("release_0_1_3")
+    archive = subprocess.check_output(["git", "archive", "b163d1a2:client/python/src/scatterhoard"], cwd=ROOT)
+    subprocess.run(["tar", "x"], input=archive, cwd=folder, check=True)
+    package.__path__, sys.modules[package.__name__] = [str(folder)], package
+    return importlib.import_module("release_0_1_3._codec").Codec
+
+
+@dataclass
+class Report:
+    meta: dict
+
+    @functools.cached_property
+    def parent(self):
+        return None
+
+
+@dataclass
+class CheckedReport(Report):
+    def __post_init__(self):
+        pass
+
+
+@pytest.mark.parametrize("later", [None, 2])
+def test_an_attribute_that_was_set_later_is_no_removed_field(released_codec, later):
+    class Model(pydantic.BaseModel):
+        id: int
+
+    reports = [kind({"error": 1, "parent": 1}) for kind in (Report, CheckedReport)]
+    for report in reports:
+        report.error = report.parent or later
+    for value in *reports, Model(id=1).model_copy(update={"other": later}):
+        old, new = released_codec("msgpack", type(value)), Codec("msgpack", type(value))
+        assert vars(new.decode(new.encode(value))) == vars(old.decode(new.encode(value))) == vars(value)
+        # The values of the release do not always tell. Then they are a miss.
+        with contextlib.suppress(*[] if type(value) is Report else [Unreadable]):
+            assert vars(new.decode(old.encode(value))) == vars(value)

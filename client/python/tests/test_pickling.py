@@ -16,7 +16,7 @@ from scatterhoard.django import ScatterhoardCache
 
 # joblib, Dask and Ray send the definitions of a script like this.
 SCRIPT = """
-import cloudpickle, dataclasses, scatterhoard, subprocess, sys
+import cloudpickle, dataclasses, enum, scatterhoard, subprocess, sys
 
 cache = scatterhoard.Cache(*sys.argv[1:], timeout=90)
 
@@ -32,10 +32,28 @@ class Point:
 def double(point: Point) -> "list[Point]":
     return [point, point]
 
+def create():
+    @dataclasses.dataclass
+    class Local:
+        class Size(enum.Enum):
+            SMALL = 1
+
+        size: Size
+
+    @cache.cached
+    def local(size) -> dict[str, Local | None]:
+        return {"a": Local(Local.Size(size))}
+
+    return local
+
+local = create()
+
 def work():
     assert double(Point(1)) == double(Point(1)) == [Point(1)] * 2 and Point(1).moved(1) == Point(2)
     assert cache.stats().loads == 2 and double.invalidate(Point(7))
+    assert local(1)["a"].size.name == "SMALL"
 
+local(1)
 double(Point(7))
 worker = "import pickle, sys; pickle.load(sys.stdin.buffer)()"
 subprocess.run([sys.executable, "-c", worker], input=cloudpickle.dumps(work), check=True)

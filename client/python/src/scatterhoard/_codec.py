@@ -3,12 +3,12 @@
 import contextlib
 import dataclasses
 import pickle
-import sys
 from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any, Literal, Protocol, Self, TypeAlias
 
 import msgspec
+import msgspec.inspect
 
 from . import _exact, _models
 from ._format import LZ4, VALUE_BYTES_MAX, ZSTD, unwrap, wrap
@@ -70,7 +70,7 @@ class Codec:
         else:
             module: Any = msgspec.json if choice == "json" else msgspec.msgpack
             self._dump, self._load = module.Encoder(enc_hook=_models.to_plain).encode, _decoder(module, self._type)
-            _keep_script_picklable()
+            _keep_picklable(self._type)
         return self
 
     def encode_optional(self, value: Any) -> bytes | None:
@@ -156,14 +156,26 @@ def _decoder(module: Any, value_type: Any) -> Callable[[bytes], Any]:
     return decode
 
 
-def _keep_script_picklable() -> None:
-    """cloudpickle sends the classes of a script with their attributes, and fails at one that msgspec adds. A complete
-    decoder does not need it."""
-    for it in list(getattr(sys.modules.get("__main__"), "__dict__", {}).values()):
-        if issubclass(type(it), type) and "__msgspec_cache__" in vars(it) and it.__module__ == "__main__":
-            # Another thread may be first.
-            with contextlib.suppress(AttributeError):
-                del it.__msgspec_cache__
+def _keep_picklable(value_type: Any) -> None:
+    """cloudpickle sends the classes that it cannot import with their attributes, and fails at one that msgspec adds. A
+    complete decoder does not need it."""
+    try:
+        parts: list[Any] = [msgspec.inspect.type_info(value_type)]
+    except Exception as error:
+        # A union of models, which pydantic decodes, may have parts that msgspec rejects.
+        raise_interruption(error)
+        return
+    seen = set()
+    for it in parts:
+        if isinstance(it, tuple):
+            parts += it
+        elif isinstance(it, msgspec.inspect.Type | msgspec.inspect.Field) and id(it) not in seen:
+            seen.add(id(it))
+            parts += msgspec.structs.astuple(it)
+        elif isinstance(it, type):
+            # Most classes lack it, and another thread may be first.
+            with contextlib.suppress(AttributeError, TypeError):
+                delattr(it, "__msgspec_cache__")
 
 
 def _is_same_table(value: Any, decoded: Any, size_bytes: int) -> bool:

@@ -41,6 +41,9 @@ Patch: TypeAlias = list[Any]
 DATE, DATETIME = real_class(dates.date), real_class(dates.datetime)
 # In place of a part that the decoded value lacks.
 MISSING = object()
+# In place of None at the end of the patch of a field, where a reader must know if the writer has decoded None, or no
+# such attribute. Release 0.1.3 reads both as None.
+DECODED_NONE, NOT_DECODED = "", False
 
 
 class Altered(Exception):
@@ -274,26 +277,34 @@ def _warn_of_missing_class(module: str, name: str) -> None:
 def _apply_fields(patches: dict[str, Patch], decoded: Any, body: Body, is_whole: bool) -> Any:
     fields = _fields(decoded)
     if not patches.keys() <= fields.keys() and not isinstance(decoded, dict):
-        patches = {
-            name: it for name, it in patches.items() if name in fields or not _is_removed(name, patches, decoded, body)
+        removed = {
+            name for name in patches.keys() - fields.keys() if _is_removed(name, patches, decoded, body, is_whole)
         }
+        patches = {name: it for name, it in patches.items() if name not in removed}
     restored = {name: apply(it, fields.get(name, MISSING), body, is_whole) for name, it in patches.items()}
     if "__pydantic_fields_set__" in fields and not isinstance(decoded, dict):
         restored |= declared_state(decoded, restored)
     return _with_fields(decoded, restored)
 
 
-def _is_removed(name: str, patches: dict[str, Patch], decoded: Any, body: Body) -> bool:
+def _is_removed(name: str, patches: dict[str, Patch], decoded: Any, body: Body, is_whole: bool) -> bool:
     """Distinguishes a field that only the class of the writer has from an attribute that was set later."""
     patch, kind = patches[name], type(decoded)
-    # A patch does not record whether the writer has decoded None, or nothing.
-    may_be_decoded = patch[-1] is not None or patch[0] == "NoneType"
-    if not is_model(kind):
-        return may_be_decoded and body.has_field(name)
-    if name.startswith("_") or isinstance(getattr(kind, name, None), functools.cached_property):
+    if patch[-1] is NOT_DECODED or isinstance(getattr(kind, name, None), functools.cached_property):
         return False
-    assigned = patches.get("__pydantic_fields_set__")
-    return may_be_decoded or (assigned is not None and name in apply(assigned, decoded.model_fields_set, body))
+    # Only a whole patch repeats a None that was decoded.
+    may_be_field = patch[-1] is not None or (is_whole and patch[0] == "NoneType")
+    if is_model(kind):
+        assigned = patches.get("__pydantic_fields_set__")
+        may_be_field = may_be_field or (
+            assigned is not None and name in apply(assigned, decoded.model_fields_set, body)
+        )
+        may_be_field &= not name.startswith("_")
+    else:
+        may_be_field = may_be_field and body.has_field(name)
+    if may_be_field and patch[-1] is None:
+        raise ValueError(f"release 0.1.3 has not recorded if {name} is a field")
+    return may_be_field
 
 
 def _apply_parts(patch: Patch, decoded: Any, body: Body, is_whole: bool) -> Any:
@@ -356,6 +367,9 @@ def _field_patches(value: Any, decoded: Any, mode: Mode) -> dict[str, Patch]:
     if not others.keys() <= fields.keys():
         raise Altered(f"decoding would add the attribute {min(others.keys() - fields.keys())}; set it")
     patches = {name: it for name, part in fields.items() if (it := difference(part, others.get(name, MISSING), mode))}
+    for name, patch in () if isinstance(value, dict) else patches.items():
+        if patch[-1] is None and not name.startswith("__") and (patch[0] == "NoneType" or is_model(type(value))):
+            patch[-1] = DECODED_NONE if name in others else NOT_DECODED
     if patches and mode is not Mode.COMPARE and hasattr(type(value), "__pydantic_core_schema__"):
         warn_of_hidden_data(value, decoded)
     return patches

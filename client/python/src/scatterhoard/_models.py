@@ -66,7 +66,7 @@ def warn_of_hidden_data(value: Any, decoded: Any) -> None:
 
 @functools.lru_cache(maxsize=1024)
 def _hidden_fields(kind: Any) -> tuple[list[tuple[str, Any]], list[str]]:
-    """Returns the excluded fields, and the names of those that a serializer may change."""
+    """Returns the excluded fields, and the names of those that a serializer or an inner exclusion may change."""
     fields = getattr(kind, "__pydantic_fields__", None) or getattr(kind, "model_fields", {})
     excluded = [(name, it) for name, it in fields.items() if it.exclude]
     return excluded, list(fields) if _has_serializer(kind.__pydantic_core_schema__) else []
@@ -75,9 +75,10 @@ def _hidden_fields(kind: Any) -> tuple[list[tuple[str, Any]], list[str]]:
 def _has_serializer(schema: Any) -> bool:
     if not isinstance(schema, dict):
         return isinstance(schema, list | tuple) and any(map(_has_serializer, schema))
-    return bool(schema.get("serialization") or schema.get("serialization_exclude_if")) or _has_serializer(
-        list(schema.values())
-    )
+    # Dataclasses of the standard library and typed dicts cause no warning of their own.
+    is_excluded = schema.get("serialization_exclude") and schema.get("type") != "model-field"
+    has_own = is_excluded or schema.get("serialization") or schema.get("serialization_exclude_if")
+    return bool(has_own) or _has_serializer(list(schema.values()))
 
 
 def declared_state(decoded: Any, restored: dict[str, Any]) -> dict[str, Any]:
