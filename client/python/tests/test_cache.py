@@ -46,10 +46,9 @@ def test_many_keys_exceed_one_batch(connect):
 def test_a_loader_of_many_keys_gets_only_the_missing_ones(connect):
     cache, calls = connect(), []
     cache.set(1, "cached")
-    values = cache.get_or_load_many([1, 2, 3, 2], lambda keys: calls.append(keys) or {2: "loaded", 9: "unasked"})
+    values = cache.get_or_load_many([1, 2, 3, 2], lambda keys: calls.append(keys) or {2: "loaded"})
     assert (values, calls) == ({1: "cached", 2: "loaded"}, [[2, 3]])
     assert cache.get_or_load_many([1, 2, 3], never) == values
-    assert cache.get(9) is None
 
 
 def test_a_loader_of_many_keys_does_not_wait_with_its_own_leases(connect):
@@ -353,8 +352,15 @@ def test_a_loader_may_spell_its_keys_differently(connect, caplog):
     assert cache.get_or_load_many([*spellings, 6], lambda _: rows) == {key: rows[it] for key, it in spellings.items()}
     assert cache.get_or_load_many([1, "1"], never) == cache.get_many(iter([1, "1"])) == {1: "1", "1": "1"}
     assert not caplog.messages
-    assert cache.get_or_load_many(["07"], lambda _: {7: "row"}) == {}
+
+
+@pytest.mark.parametrize(("key", "returned"), [("07", 7), ("Al", "al"), (str(UUID(int=10)).upper(), UUID(int=10))])
+def test_a_key_that_a_loader_may_have_renamed_is_not_cached_as_missing(connect, caplog, key, returned):
+    cache = connect()
+    assert cache.get_or_load_many([key, 1, 2], lambda _: {returned: "row", 1: "one", 2: None}) == {1: "one"}
     assert "keys that were not requested" in caplog.text
+    assert cache.get_or_load_many([1, 2], never) == {1: "one"}
+    assert (cache.get(returned), cache.get_or_load(key, lambda: "row")) == (None, "row")
 
 
 def test_by_default_a_missing_value_lives_no_longer_than_a_value(connect, relay):

@@ -336,19 +336,50 @@ def test_an_acquisition_in_doubt_leaves_no_lock(relay, client, name):
         *(("aset", "k", "new"), ("aset_many", {"k": "new"})),
     ],
 )
-def test_a_change_that_is_cancelled_while_its_thread_is_busy_is_completed(name, change, ends_loop):
+def test_a_change_that_is_cancelled_while_its_thread_is_busy_removes_the_value_and_never_runs(name, change, ends_loop):
     async def main():
         busy = asyncio.create_task(sync_to_async(may_end.wait)(PATIENCE))
         await asyncio.sleep(0)
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(getattr(cache, change[0])(*change[1:]), 0.005)
         if not ends_loop:
+            assert cache.get("k") is None
+            until(lambda: not cache.stats().pending_invalidations)
+            cache.set("k", "later")
             may_end.set()
             await busy
-            assert await cache.aget("k") != "old"
+            assert await cache.aget("k") == "later"
 
     cache, may_end = ScatterhoardCache("memory://", {"OPTIONS": {"name": name}}), threading.Event()
     cache.set("k", "old")
     asyncio.run(main())
     may_end.set()
-    until(lambda: cache.get("k") != "old")
+    until(lambda: not cache.stats().pending_invalidations)
+    assert cache.get("k") == (None if ends_loop else "later")
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+@pytest.mark.parametrize("stage", ["encoding", "connecting"])
+def test_a_write_that_is_cancelled_in_its_thread_overtakes_nothing(relay, node, name, stage, is_deleted):
+    def encode(value):
+        reached.append(value)
+        return until(lambda: stage != "encoding" or len(reached) > 1) and value.encode()
+
+    async def main():
+        task = asyncio.create_task(own.aset("k", "cancelled"))
+        await asyncio.to_thread(until, lambda: reached if stage == "encoding" else b"HELLO" in relay.requests)
+        task.cancel()
+        await asyncio.wait([task])
+        if is_deleted:
+            other.delete("k")
+        reached.append("released")
+        relay.hold_after = None
+        await sync_to_async(int)()
+
+    options = {"OPTIONS": {"name": name, "codec": SimpleNamespace(encode=encode, decode=bytes.decode), **PATIENT}}
+    own, other = (ScatterhoardCache(it, options) for it in (relay.url, [node.url(), relay.url]))
+    reached, relay.hold_after = [], b"HELLO"
+    asyncio.run(main())
+    until(lambda: not own.stats().pending_invalidations)
+    is_completed = stage == "connecting" and not is_deleted
+    assert (other.get("k"), b"cancelled" in relay.requests) == (("cancelled", True) if is_completed else (None, False))

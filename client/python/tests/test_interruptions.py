@@ -19,6 +19,7 @@ from loads import in_thread, near_hit, never
 from servers import PATIENCE, ROOT, start_thread, until
 
 from scatterhoard import AsyncCache, Cache
+from scatterhoard._threads import Connection
 
 pytestmark = pytest.mark.shared
 
@@ -37,7 +38,15 @@ def interrupt():
 
 
 def interrupt_when(condition):
-    start_thread(lambda: until(condition) and signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1))
+    """Waits for the main thread to block: a signal at another point closes the connection, which loses its leases."""
+
+    def send():
+        until(lambda: condition() and sys._current_frames()[main].f_code is Connection.wait.__code__)
+        time.sleep(0.01)
+        signal.pthread_kill(main, signal.SIGUSR1)
+
+    main = threading.main_thread().ident
+    start_thread(send)
 
 
 def throw(kind, *_):
@@ -117,7 +126,7 @@ def test_a_handler_can_wait_for_a_thread_that_uses_the_cache(relay, name):
     cache = Cache(relay.url, name, timeout=2)
     cache.set(1, "value")
     relay.hold_after = b"HOARD.GET"
-    interrupt_when(lambda: b"HOARD.GET" in relay.requests and not time.sleep(0.2))
+    interrupt_when(lambda: b"HOARD.GET" in relay.requests)
     with handling(handler):
         assert (cache.get(1), cache.get(2)) == ("value", "written")
 
@@ -246,7 +255,7 @@ def test_a_change_that_outlives_its_event_loop_removes_the_old_value(relay, name
     until(lambda: cache.get(1) is None and not own.stats().pending_invalidations)
 
 
-def test_a_cancelled_write_that_fails_later_removes_the_old_value(relay, name, cache, loop):
+def test_a_cancelled_write_that_fails_later_removes_the_old_value(relay, name, cache, loop, caplog):
     async def write():
         task = asyncio.create_task(own.set(1, "new"))
         await asyncio.sleep(0)
@@ -256,6 +265,79 @@ def test_a_cancelled_write_that_fails_later_removes_the_old_value(relay, name, c
     cache.set(1, "old")
     relay.close()
     asyncio.run_coroutine_threadsafe(write(), loop)
-    until(lambda: own.stats().pending_invalidations)
+    until(lambda: f"{name}: the cluster is unavailable" in caplog.text)
     relay.open()
     until(lambda: cache.get(1) is None and not own.stats().pending_invalidations)
+
+
+async def cancel(call, when=lambda: True):
+    task = asyncio.create_task(call)
+    await asyncio.sleep(0)
+    while not when():
+        await asyncio.sleep(0.001)
+    task.cancel()
+    await asyncio.wait([task])
+
+
+@pytest.mark.parametrize("change", [*CHANGES, lambda it: it.invalidate_tag("other")])
+@pytest.mark.parametrize("held", [b"PING", b"HOARD.SET"])
+def test_a_cancelled_write_overtakes_no_later_change(relay, name, cache, change, held, monkeypatch):
+    async def main():
+        async with AsyncCache(relay.url, name, **PATIENT) as own:
+            await cancel(own.set_many({1: "cancelled", 3: "cancelled"}, tags=["t"]), lambda: held in relay.requests)
+            later = asyncio.create_task(change(own))
+            await asyncio.sleep(0.01)
+            relay.hold_after = None
+            await later
+
+    monkeypatch.setattr("scatterhoard._cluster.UNTESTED_SECONDS_MAX", 0)
+    relay.hold_after = held
+    asyncio.run(main())
+    stored = cache.get_many([1, 3])
+    cache.set_many({1: "cancelled", 3: "cancelled"}, tags=["t"])
+    change(cache)
+    assert stored == cache.get_many([1, 3]) and relay.requests.count(b"cancelled") <= 2
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_cancelled_write_overtakes_no_change_on_another_connection(relay, node, name, change, monkeypatch):
+    async def main():
+        async with AsyncCache(relay.url, name, **PATIENT) as own:
+            await cancel(own.set(1, "cancelled", tags=["t"]), lambda: b"HELLO" in relay.requests)
+            change(other)
+            relay.hold_after = None
+
+    monkeypatch.setattr("scatterhoard._channel.spread", list)
+    other, relay.hold_after = Cache([node.url(), relay.url], name, **PATIENT), b"HELLO"
+    asyncio.run(main())
+    assert b"cancelled" not in relay.requests
+
+
+def test_the_last_of_many_slow_cancelled_writes_is_stored(relay, name, cache, monkeypatch):
+    async def main():
+        async with AsyncCache(relay.url, name, **PATIENT) as own:
+            for number in range(50):
+                await cancel(own.set(1, number))
+            # Their pending removal is due.
+            await asyncio.sleep(0.02)
+            relay.hold_after = None
+
+    monkeypatch.setattr("scatterhoard._cluster.PENDING_SECONDS_MIN", 0.001)
+    relay.hold_after = b"HELLO"
+    asyncio.run(main())
+    assert (cache.get(1), relay.requests.count(b"HOARD.SET"), relay.requests.count(b"DEL")) == (49, 1, 0)
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_a_cancelled_change_removes_the_old_value_if_its_loop_only_stops(relay, name, cache, change):
+    own, sibling = AsyncCache(relay.url, name, **PATIENT), Cache(relay.url, name, **PATIENT)
+    cache.set(1, "old", tags=["t"])
+    relay.hold_after = b"HELLO"
+    with asyncio.Runner() as runner:
+        runner.run(cancel(change(own)))
+        assert own.stats().pending_invalidations and sibling.get(1) is None
+        relay.hold_after = None
+        until(lambda: not own.stats().pending_invalidations)
+        assert cache.get(1) is None
+        runner.run(own.aclose())
+    assert b"HOARD.SET" not in relay.requests

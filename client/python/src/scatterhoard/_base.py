@@ -66,12 +66,15 @@ class Batch(Generic[K]):
         if absent := {name for name, value in values.items() if value is None}:
             keys = [(self._cache._prefix + encode_key(_as_key(key)), key) for key in list(rows)]
             values |= {name: it for name, key in keys if name in absent and (it := rows.get(key)) is not None}
-            if any(values[name] is None for name in absent) and any(name not in self.names for name, _ in keys):
+            returned = {name for name, _ in keys}
+            if not returned <= self.names.keys() and (doubtful := absent - returned):
+                # The database may have matched "Alice" with "alice".
                 self._cache._state().process.warn_once(
                     "unrequested",
-                    "a loader has returned keys that were not requested, and has left out others, which are cached "
-                    "as not found; return each key as it was requested",
+                    "a loader has returned keys that were not requested, so those that it has left out are not "
+                    "cached; return each key as it was requested, with None if it has no value",
                 )
+                return {name: it for name, it in values.items() if name not in doubtful}
         return values
 
 

@@ -39,6 +39,7 @@ from .errors import Error, InDoubt, NotDone, Unavailable
 SILENCE_TIMEOUTS = 3
 
 OnReply: TypeAlias = Callable[[Command, Reply, float], None]
+IsNeeded: TypeAlias = Callable[[Command], bool]
 
 
 class Unreachable(NotDone):
@@ -59,6 +60,7 @@ class Request:
         "gets_signals",
         "is_abandoned",
         "is_done",
+        "is_needed",
         "near",
         "on_late",
         "on_reply",
@@ -73,6 +75,7 @@ class Request:
         on_reply: OnReply | None = None,
         on_late: Callable[[Sequence[Command], list[Reply]], None] | None = None,
         near: NearCache | None = None,
+        is_needed: IsNeeded | None = None,
     ) -> None:
         self.commands = commands
         self.on_reply = on_reply
@@ -81,6 +84,8 @@ class Request:
         """Receives the replies if the caller has stopped waiting."""
         self.near = near
         """A probe precedes the commands if this cache needs one."""
+        self.is_needed = is_needed
+        """Called when a command is sent. After false, `PING` takes its place."""
         self.replies: list[Reply] = []
         self.signal: Signal | None = None
         self.gets_signals = False
@@ -247,7 +252,10 @@ class Channel:
             for request in [own] if own.gets_signals else [it for it in self._unsent if it.commands]:
                 self._in_flight.append(request)
                 del self._unsent[request]
-                commands += request.commands
+                if request.is_needed:
+                    commands += [it if request.is_needed(it) else (b"PING",) for it in request.commands]
+                else:
+                    commands += request.commands
                 needs_probe = needs_probe or (request.near is not None and request.near.lacks_proof(now))
             if needs_probe:
                 probe = Request([PROBE])

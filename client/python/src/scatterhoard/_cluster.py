@@ -10,15 +10,15 @@ import logging
 import math
 import re
 import threading
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from ._channel import OnReply, Request, Unreachable
+from ._channel import IsNeeded, OnReply, Request, Unreachable
 from ._clock import monotonic
 from ._format import MARKER_START, is_marker
 from ._link import Link
 from ._near import NearCache
-from ._outage import DELETE_MATCHING, Breaker, PendingInvalidations
+from ._outage import DELETE_MATCHING, Breaker, PendingInvalidations, Write
 from ._resp import Command, Reply, TooLarge
 from ._runtime import Runtime, start_job
 from ._settings import Lifetime, Route, Settings, milliseconds
@@ -149,14 +149,16 @@ class Cluster:
         if tokens:
             self._runtime.spawn(self.release(tokens, markers))
 
-    async def write(self, commands: Sequence[Command], names: Sequence[bytes]) -> list[Reply]:
+    async def write(
+        self, commands: Sequence[Command], names: Sequence[bytes], is_needed: IsNeeded | None = None
+    ) -> list[Reply]:
         """Sends commands that change these keys, and must not be executed twice. Raises the first error."""
         if commands and monotonic() - self._channel.heard_at > UNTESTED_SECONDS_MAX:
             (pong,) = await self._call([(b"PING",)], self._patience)
             if isinstance(pong, Unavailable):
                 raise NotDone(str(pong))
         try:
-            return raise_errors(await self._call(commands, self._patience, is_repeatable=False))
+            return raise_errors(await self._call(commands, self._patience, is_repeatable=False, is_needed=is_needed))
         finally:
             self.near.remove(names)
 
@@ -166,46 +168,73 @@ class Cluster:
             await self.invalidate(covering)
         return await self.write(commands, [name])
 
-    async def store(self, values: Mapping[bytes, bytes | None], lifetime: Lifetime) -> None:
-        replaced = [(command, self._pending.numbers.get(command)) for command in [(b"DEL", name) for name in values]]
+    def new_write(self, names: Sequence[bytes], lifetime: Lifetime) -> Write:
+        # The test of the connection may take as long as the write.
+        deadline = monotonic() + 2 * self._patience
+        return Write(self._pending.next_number(), names, lifetime.tags, self._runtime.scope, deadline)
+
+    async def store(self, write: Write, values: Mapping[bytes, bytes | None], lifetime: Lifetime) -> None:
+        """Removes the keys of the write that are not in `values`."""
+
+        def is_needed(command: Command) -> bool:
+            is_current = not self._pending.is_superseded(write, command[1])
+            (write.sent.add if is_current else write.sent.discard)(command[1])
+            return is_current
+
         commands = [(b"HOARD.SET", name, *lifetime.arguments(it)) for name, it in values.items()]
+        removals = [(b"DEL", name) for name in values]
         try:
-            await self.write(commands, list(values))
+            self._pending.writes.add(write)
+            self._pending.supersede(removals, write.number, write.scope)
+            if rejected := [(b"DEL", name) for name in write.names if name not in values]:
+                await self.invalidate(rejected, write.number)
+            await self.write(commands, list(values), is_needed)
         except Refused as error:
             # For example without memory.
             if not isinstance(error, PermissionDenied):
                 with contextlib.suppress(Error):
-                    await self.invalidate([command for command, _ in replaced])
+                    await self.invalidate(removals, write.number)
             raise
-        for command, number in replaced:
-            self._pending.confirm(command, number)
+        finally:
+            superseded = self._pending.end(write)
+            if (late := superseded & write.sent) and not write.is_stopped():
+                # They were in flight. Only a change that follows on this connection is certainly executed after them.
+                self.delete_later(list(late), None if write.is_unordered else write.number)
+        for command in removals:
+            if command[1] not in superseded:
+                self._pending.confirm(command, write.number)
 
-    async def invalidate(self, commands: Sequence[Command]) -> list[Reply]:
+    def detach(self, write: Write) -> None:
+        self._pending.detach(write)
+        self.delete_later(write.names, write.number)
+
+    async def invalidate(self, commands: Sequence[Command], number: int | None = None) -> list[Reply]:
         """Sends `DEL` of one key each, `HOARD.INVALIDATE`, `DELETE_MATCHING` or the release of a lock. Raises the first
         error; the commands without a confirmation are then retried in the background."""
-        numbers = [self._pending.numbers.get(command) for command in commands]
+        number = self._pending.next_number() if number is None else number
         unconfirmed = commands
         try:
+            self._pending.supersede(commands, number, self._runtime.scope)
             replies = await self._execute(commands, lambda plain: self._call(plain, self._patience))
             if self._pending.numbers:
                 # Before a confirmation ends the hiding of near values.
                 self._forget(commands)
-            unconfirmed = self._confirm(commands, numbers, replies)
+            unconfirmed = self._confirm(commands, [number] * len(commands), replies)
         finally:
-            self.invalidate_later(unconfirmed)
+            self.invalidate_later(unconfirmed, number)
             self._forget(commands)
         return raise_errors(replies)
 
-    def invalidate_later(self, commands: Sequence[Command]) -> None:
-        if dropped := self._pending.add(commands):
+    def invalidate_later(self, commands: Sequence[Command], number: int | None = None) -> None:
+        if dropped := self._pending.add(commands, number):
             log.error("cache %s: %d invalidations are lost: too many are pending", self._settings.name, dropped)
         self._forget(commands)
         self._start_retries()
 
-    def delete_later(self, names: Sequence[bytes]) -> None:
+    def delete_later(self, names: Sequence[bytes], number: int | None = None) -> None:
         """For the old values of failed writes. They leave half of the limit to invalidations."""
         room = max(0, self._settings.pending_max // 2 - len(self._pending.numbers))
-        self.invalidate_later([(b"DEL", name) for name in names[:room]])
+        self.invalidate_later([(b"DEL", name) for name in names[:room]], number)
 
     async def scan(self, pattern: bytes, cursor: bytes) -> tuple[bytes | None, list[bytes]]:
         """Returns the next cursor, if any, and some keys. Raises an error."""
@@ -225,7 +254,7 @@ class Cluster:
         self._is_closed = True
         try:
             while self._pending.numbers:
-                if not await self._retry_oldest():
+                if not await self._retry_oldest(held=()):
                     raise InDoubt(f"{len(self._pending.numbers)} invalidations were not confirmed")
         finally:
             # Nothing retries them any more, so they would hide the values of other caches forever.
@@ -268,20 +297,26 @@ class Cluster:
         return [replies.get(command, PENDING) for command in commands]
 
     async def _call(
-        self, commands: Sequence[Command], timeout: float, *, on_read: OnReply | None = None, is_repeatable: bool = True
+        self,
+        commands: Sequence[Command],
+        timeout: float,
+        *,
+        on_read: OnReply | None = None,
+        is_repeatable: bool = True,
+        is_needed: IsNeeded | None = None,
     ) -> list[Reply]:
         """Returns a reply or an error for each command."""
         if not (self._has_joined or self._is_closed):
             self.link.join(self.near)
             self._has_joined = True
         if len(commands) == 1 and self._breaker.allows_call(now := monotonic()):
-            return await self._retry(commands, now + timeout, on_read, is_repeatable)
+            return await self._retry(commands, now + timeout, on_read, is_repeatable, is_needed)
         replies: list[Reply] = []
         for start in range(0, len(commands), BATCH_COMMANDS_MAX):
             batch = commands[start : start + BATCH_COMMANDS_MAX]
             now = monotonic()
             if self._breaker.allows_call(now):
-                replies += await self._retry(batch, now + timeout, on_read, is_repeatable)
+                replies += await self._retry(batch, now + timeout, on_read, is_repeatable, is_needed)
             else:
                 replies += [NotDone("not sent: the cluster repeatedly did not respond")] * len(batch)
         return replies
@@ -292,9 +327,9 @@ class Cluster:
         deadline: float,
         on_read: OnReply | None,
         is_repeatable: bool,
-        is_needed: Callable[[], bool] = lambda: True,
+        is_needed: IsNeeded | None,
     ) -> list[Reply]:
-        replies = await self._channel.exchange(self._request(commands, on_read), deadline)
+        replies = await self._channel.exchange(self._request(commands, on_read, is_needed), deadline)
         for reply in replies:
             if isinstance(reply, Error):
                 break
@@ -311,10 +346,9 @@ class Cluster:
             ):
                 break
             await self._runtime.sleep(pause)
-            if not is_needed():
-                break
             pause = min(2 * pause, RETRY_SECONDS_MAX)
-            again = await self._channel.exchange(self._request([commands[it] for it in failed], on_read), deadline)
+            request = self._request([commands[it] for it in failed], on_read, is_needed)
+            again = await self._channel.exchange(request, deadline)
             latest = again[0]
             for index, reply in zip(failed, again, strict=True):
                 if not (isinstance(reply, NotDone) and isinstance(replies[index], InDoubt)):
@@ -324,9 +358,9 @@ class Cluster:
             self._warn_of_refusal(replies)
         return replies
 
-    def _request(self, commands: Sequence[Command], on_read: OnReply | None) -> Request:
+    def _request(self, commands: Sequence[Command], on_read: OnReply | None, is_needed: IsNeeded | None) -> Request:
         if not on_read:
-            return Request(commands)
+            return Request(commands, is_needed=is_needed)
         return Request(commands, on_read, self._release_late, self.near if self.near.bytes_max else None)
 
     def _record_success(self) -> None:
@@ -387,9 +421,7 @@ class Cluster:
         if any(command[0] != b"DEL" for command in commands):
             self.near.distrust(monotonic())
 
-    def _confirm(
-        self, commands: Sequence[Command], numbers: Sequence[int | None], replies: list[Reply]
-    ) -> list[Command]:
+    def _confirm(self, commands: Sequence[Command], numbers: Sequence[int], replies: list[Reply]) -> list[Command]:
         """Returns the invalidations that must be retried."""
         unconfirmed = []
         for command, number, reply in zip(commands, numbers, replies, strict=True):
@@ -397,7 +429,7 @@ class Cluster:
                 reply, PermissionDenied | TooLarge
             )
             # The caller of a pending one was promised a retry, and another address may still work.
-            if is_transient or (isinstance(reply, WrongServer) and number is not None):
+            if is_transient or (isinstance(reply, WrongServer) and command in self._pending.numbers):
                 unconfirmed.append(command)
             else:
                 self._pending.confirm(command, number)
@@ -420,7 +452,7 @@ class Cluster:
         other = Cluster(self._settings, threads, NearCache(0, self._settings.max_staleness, Stats()), self._pending)
         other.link.join(other.near)
         while self._has_retries():
-            if not (self._pending.loop and self._pending.loop.is_running()) and await other._retry_oldest():
+            if not (self._pending.loop and self._pending.loop.is_running()) and await other._retry_unheld():
                 pause = PENDING_SECONDS_MIN
             else:
                 await threads.sleep(pause)
@@ -434,27 +466,28 @@ class Cluster:
             if self._is_closed:
                 return
             pause = min(2 * pause, PENDING_SECONDS_MAX)
-            while self._pending.numbers and await self._retry_oldest():
+            while self._pending.numbers and await self._retry_unheld():
                 pause = PENDING_SECONDS_MIN
 
-    async def _retry_oldest(self) -> bool:
+    def _retry_unheld(self) -> Awaitable[bool]:
+        return self._retry_oldest(self._pending.held(monotonic()))
+
+    async def _retry_oldest(self, held: Container[Command]) -> bool:
         """Returns true if the cluster has confirmed any. The others move to the end, so that an unavailable partition
         does not delay the rest."""
-        oldest = self._pending.oldest(BATCH_COMMANDS_MAX)
+        oldest = self._pending.oldest(BATCH_COMMANDS_MAX, held)
         commands = list(oldest)
         deadline = monotonic() + self._patience
-
-        def is_needed() -> bool:
-            """After a caller has confirmed a command, a repetition could remove its new value or lock."""
-            return all(command in self._pending.numbers for command in commands)
-
+        self._pending.supersede(commands, self._pending.next_number())
+        # After a caller has confirmed a command, a repetition could remove its new value or lock.
+        is_needed = self._pending.numbers.__contains__
         replies = await self._execute(
             commands, lambda it: self._retry(it, deadline, on_read=None, is_repeatable=True, is_needed=is_needed)
         )
         self._forget(commands)
         unconfirmed = self._confirm(commands, list(oldest.values()), replies)
-        self._pending.add([command for command in unconfirmed if command in self._pending.numbers])
-        return len(unconfirmed) < len(commands) or not commands
+        self._pending.add([command for command in unconfirmed if is_needed(command)], 0)
+        return len(unconfirmed) < len(commands) or not (commands or held)
 
 
 def _seconds(milliseconds: int) -> float:

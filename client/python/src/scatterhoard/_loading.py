@@ -32,7 +32,7 @@ from ._runtime import Runtime
 from ._settings import Lifetime, Settings
 from .errors import Error, Overloaded, WrongServer
 
-# Returns the value for each name; None if the source has none.
+# Returns the value for each name; None if the source has none. A name that it leaves out is None too, but not cached.
 Loader: TypeAlias = Callable[[list[bytes]], Awaitable[dict[bytes, Any]]]
 
 # Pauses between lookups while another process loads. `HOARD.WAIT` would block the shared connection.
@@ -130,16 +130,12 @@ class Core:
 
     async def store(self, values: Encoded, lifetime: Lifetime) -> None:
         """A write whose caller is gone is never repeated. Unless it is confirmed, the old values are removed."""
-
-        async def write() -> None:
-            if values.rejected:
-                await self.cluster.invalidate([(b"DEL", name) for name in values.rejected])
-            await self.cluster.store(values.stored, lifetime)
-
-        names = [*values.rejected, *values.stored]
-        self._detach(names)
+        write = self.cluster.new_write([*values.rejected, *values.stored], lifetime)
+        self._detach(write.names)
         try:
-            await self.runtime.shield(write(), lambda: self.cluster.delete_later(names))
+            await self.runtime.shield(
+                self.cluster.store(write, values.stored, lifetime), lambda: self.cluster.detach(write)
+            )
         except Error:
             if values.error is None:
                 raise
@@ -166,8 +162,9 @@ class Core:
         return sum(await self._invalidate([*((b"DEL", name) for name in loading), command]))
 
     async def _invalidate(self, commands: Sequence[Command]) -> list[Reply]:
+        number = self.pending.next_number()
         return await self.runtime.shield(
-            self.cluster.invalidate(commands), lambda: self.cluster.invalidate_later(commands)
+            self.cluster.invalidate(commands, number), lambda: self.cluster.invalidate_later(commands, number)
         )
 
     async def close(self) -> None:
@@ -477,7 +474,7 @@ class Core:
                 flight.load = None
         self.process.record_completed_load(names)
         stored = self.process.encode_loaded(values, call.codec)
-        call.values.update(values)
+        call.values.update(dict.fromkeys(names) | values)
         return stored
 
     async def _fill(self, call: Call, leases: Leases, stored: Mapping[bytes, bytes | None]) -> set[bytes]:

@@ -97,8 +97,8 @@ class Runtime(Protocol):
     async def sleep(self, seconds: float) -> None: ...
 
     async def shield(self, work: Coroutine[Any, Any, T], on_lost: Callable[[], None] = lambda: None) -> T:
-        """Runs work that continues if the calling task is cancelled. Calls `on_lost` if the work is interrupted itself,
-        even before it starts, or if it fails and no caller gets the error."""
+        """Runs work that continues if the calling task is cancelled. Calls `on_lost` as soon as the caller is
+        cancelled or the work is interrupted, unless the work has succeeded."""
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
         """Runs work of the library in the background. Returns false if it cannot."""

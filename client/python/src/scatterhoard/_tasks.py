@@ -217,10 +217,10 @@ class Tasks:
 
     async def shield(self, work: Coroutine[Any, Any, T], on_lost: Callable[[], None] = lambda: None) -> T:
         def check(task: asyncio.Task[T]) -> None:
-            if task.cancelled() or task.exception():
+            if not task.done() or task.cancelled() or task.exception():
                 on_lost()
 
-        return await self._run_in_task(work, lambda task: task.add_done_callback(check))
+        return await self._run_in_task(work, check)
 
     async def shield_load(self, work: Coroutine[Any, Any, T], grace_seconds: float) -> T:
         """Like `run`, in a task that outlives a cancelled caller by at most this time."""

@@ -10,6 +10,7 @@ import threading
 import time
 import weakref
 from collections.abc import Callable, Coroutine, Sequence
+from concurrent.futures import Future
 from typing import Any, Self, TypeVar
 
 from redis import RedisError
@@ -30,6 +31,8 @@ RECEIVE_BYTES_MAX = 1 << 16
 # The calls that this thread has begun and that are not in a loader. A call that finds one comes from a signal handler
 # or a finalizer, and must not wait for the locks, the turn or the loads of the interrupted call.
 depth = contextvars.ContextVar("depth", default=0)
+# Set if this thread works for a task. It is cancelled when that task is.
+caller = contextvars.ContextVar[Future[None] | None]("caller", default=None)
 
 
 def run(work: Coroutine[Any, Any, T]) -> T:
@@ -227,8 +230,13 @@ class Threads:
         time.sleep(seconds)
 
     async def shield(self, work: Coroutine[Any, Any, T], on_lost: Callable[[], None] = lambda: None) -> T:
+        has_succeeded = False
         try:
-            return await work
+            if task := caller.get():
+                task.add_done_callback(lambda _: None if has_succeeded else on_lost())
+            result = await work
+            has_succeeded = True
+            return result
         except BaseException as error:
             if interruption(error) is not None:
                 on_lost()

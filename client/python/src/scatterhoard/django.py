@@ -7,13 +7,12 @@ and `type`; its `name`, by default "django"; and `IGNORE_EXCEPTIONS`.
 """
 
 import asyncio
-import contextlib
-import contextvars
 import functools
 import re
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future
 from datetime import datetime, timedelta
 from typing import Any, TypeVar, cast
 
@@ -35,7 +34,7 @@ from ._resp import Command, Reply
 from ._scripts import INCREMENT
 from ._settings import Lifetime, Options, check_options, milliseconds
 from ._stats import Stats
-from ._threads import run
+from ._threads import caller, run
 from .cache import Cache
 from .errors import Error, PermissionDenied, Refused, Unavailable
 
@@ -49,8 +48,6 @@ STRICT_APPS = {"cachalot": "CACHALOT_CACHE", "django_ratelimit": "RATELIMIT_USE_
 
 # Django creates a backend for each thread and async context. They share the connection, the loads and the near cache.
 _caches: dict[str, Cache[Any]] = {}
-# A loop has only weak references to its tasks.
-_changes: set[asyncio.Task[Any]] = set()
 
 
 class CounterCodec(Codec):
@@ -82,30 +79,6 @@ def _if_ignored(result: Callable[[], Any]) -> Callable[[F], F]:
         return cast(F, call)
 
     return decorate
-
-
-async def _complete(change: Callable[[], T]) -> T:
-    """Like `sync_to_async`, which drops a call that is cancelled while its thread is busy. This makes it once."""
-    started = threading.Lock()
-
-    def once() -> Any:
-        return change() if started.acquire(blocking=False) else None
-
-    def without_caller() -> None:
-        with contextlib.suppress(Error):
-            once()
-
-    def check(task: asyncio.Task[T]) -> None:
-        _changes.discard(task)
-        # The event loop or the thread of the request has ended.
-        if (task.cancelled() or task.exception()) and not started.locked():
-            threading.Thread(target=contextvars.copy_context().run, args=[without_caller], daemon=False).start()
-
-    task: asyncio.Task[T] = asyncio.create_task(sync_to_async(once)())
-    _changes.add(task)
-    task.add_done_callback(check)
-    await asyncio.wait([task])
-    return task.result()
 
 
 def _strict_users(params: dict[str, Any]) -> list[str]:
@@ -367,47 +340,62 @@ class ScatterhoardCache(BaseCache):
     async def aincr(self, key: Any, delta: int = 1, version: int | None = None, **options: bool) -> int:
         return await sync_to_async(self.incr)(key, delta, version, **options)
 
-    # The following may remove or replace a value, so a cancellation does not end them.
+    # The following may remove or replace a value, so a cancellation must not leave the old one.
 
     async def aset(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
-        return await self._replace(lambda: self.set(key, value, timeout, version), [key], version)
+        return await self._change(lambda: self.set(key, value, timeout, version), self._removals([key], version))
 
     async def aset_many(
         self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
     ) -> list[Any]:
-        return await self._replace(lambda: self.set_many(data, timeout, version), data, version)
+        return await self._change(lambda: self.set_many(data, timeout, version), self._removals(data, version))
 
     async def atouch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        return await _complete(lambda: self.touch(key, timeout, version))
+        return await self._change(lambda: self.touch(key, timeout, version), self._removals([key], version))
 
     async def aincr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
-        return await self._replace(lambda: self.incr_version(key, delta, version), [key], version)
+        old = self.version if version is None else version
+        removals = self._removals([key], old, old + delta)
+        return await self._change(lambda: self.incr_version(key, delta, version), removals)
 
     async def adelete(self, key: Any, version: int | None = None) -> bool:
-        return await _complete(lambda: self.delete(key, version))
+        return await self._change(lambda: self.delete(key, version), self._removals([key], version))
 
     async def adelete_many(self, keys: Iterable[Any], version: int | None = None) -> Any:
-        return await _complete(lambda: self.delete_many(keys, version))
+        # An iterator may query the database, which Django forbids in an event loop.
+        return await self._change(lambda: self.delete_many(keys, version), self._removals(keys, version))
 
     async def aclear(self) -> None:
-        await _complete(self.clear)
+        await self._change(self.clear, [(b"HOARD.INVALIDATE", b"PREFIX", self._cache._prefix)])
 
-    async def _replace(self, write: Callable[[], T], keys: Iterable[Any], version: int | None) -> T:
-        """Removes the old values if the write fails after its caller has left."""
-        has_caller = True
+    async def _change(self, change: Callable[[], T], removals: Iterable[Command]) -> T:
+        """Like `sync_to_async`. After a cancellation, the removals replace a change that has not begun, or fails."""
+        started, task = threading.Lock(), Future[None]()
 
-        def attempt() -> T:
+        def remove(_: object = None) -> None:
+            self._invalidate_later(list(removals))
+
+        def attempt() -> Any:
+            restore = caller.set(task)
             try:
-                return write()
+                return change() if started.acquire(blocking=False) else None
             except Unavailable:
-                if not has_caller:
-                    self._core.cluster.delete_later([self._name(key, version) for key in keys])
+                task.add_done_callback(remove)
                 raise
+            finally:
+                caller.reset(restore)
 
         try:
-            return await _complete(attempt)
-        finally:
-            has_caller = False
+            return cast(T, await sync_to_async(attempt)())
+        except asyncio.CancelledError:
+            if started.acquire(blocking=False):
+                remove()
+            task.cancel()
+            raise
+
+    def _removals(self, keys: Iterable[Any], *versions: int | None) -> Iterator[Command]:
+        for key in keys:
+            yield from ((b"DEL", self._name(key, version)) for version in versions)
 
     def _invalidate_later(self, commands: Sequence[Command]) -> None:
         self._core.cluster.invalidate_later(commands)
