@@ -328,6 +328,21 @@ def test_an_acquisition_in_doubt_leaves_no_lock(relay, client, name):
     until(lambda: not client.exists(lock.name) and not cache.stats().pending_invalidations)
 
 
+def test_a_cancelled_touch_keeps_the_value(name):
+    async def main():
+        busy = asyncio.create_task(sync_to_async(may_end.wait)(PATIENCE))
+        await asyncio.sleep(0)
+        with pytest.raises(TimeoutError):
+            await asyncio.wait_for(cache.atouch("session", 900), 0.005)
+        may_end.set()
+        await busy
+
+    cache, may_end = ScatterhoardCache("memory://", {"OPTIONS": {"name": name}}), threading.Event()
+    cache.set("session", "ada")
+    asyncio.run(main())
+    assert cache.get("session") == "ada"
+
+
 @pytest.mark.parametrize("ends_loop", [False, True])
 @pytest.mark.parametrize(
     "change",

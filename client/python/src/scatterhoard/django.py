@@ -351,7 +351,8 @@ class ScatterhoardCache(BaseCache):
         return await self._change(lambda: self.set_many(data, timeout, version), self._removals(data, version))
 
     async def atouch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        return await self._change(lambda: self.touch(key, timeout, version), self._removals([key], version))
+        removed = [key] if self._lifetime(timeout) is None else []
+        return await self._change(lambda: self.touch(key, timeout, version), self._removals(removed, version))
 
     async def aincr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
         old = self.version if version is None else version
