@@ -49,8 +49,8 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     if overview.cluster.members.iter().any(|it| it.compression.is_some()) {
         overview.compression = compression::summary(client).ok();
     }
-    // The summary knows only the replicas of this node. In a cluster with problems, the query could wait long.
-    if overview.cluster.summary.level == Level::Ok {
+    // The summary names one problem, of the replicas of this node. In a cluster that is not ready, the query could wait long.
+    if overview.cluster.ready {
         overview.queues = get_json(client, "/api/queues").unwrap_or_default();
     }
     print_text(&overview.render());
