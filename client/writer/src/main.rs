@@ -51,7 +51,7 @@ async fn main() -> ExitCode {
     let result = match cli.command {
         Some(Command::Replay(args)) => replay(args).await,
         Some(Command::Man { dir }) => write_man_pages(&dir),
-        None => work(cli.work).await,
+        None => Box::pin(work(cli.work)).await,
     };
     drop(log);
     match result {

@@ -125,7 +125,15 @@ impl SqlSink {
         }
         #[cfg(feature = "sqlite")]
         if url.starts_with("sqlite:") {
-            let pool = Database::<sqlx::Sqlite>::connect(url.parse()?).await?;
+            let options: sqlx::sqlite::SqliteConnectOptions = url.parse()?;
+            let file = options.get_filename().to_owned();
+            let pool = Database::<sqlx::Sqlite>::connect(options).await.map_err(|error| {
+                if file.exists() {
+                    return error;
+                }
+                format!("{error}: {} does not exist; ?mode=rwc creates a file", file.display())
+                    .into()
+            })?;
             return Ok(Self::sqlite(pool).await?);
         }
         Err("the URL must start with postgres: or sqlite:, and the feature must be enabled".into())
@@ -226,7 +234,8 @@ impl SqlSink {
         writes: &Writes,
         row: &Row<'_>,
     ) -> Result<Option<RowContent>, Reason> {
-        Ok(with_database!(self, database => database.load_with_pending(writes, row, Form::Values).await)?.content)
+        let loaded = with_database!(self, database => database.load_with_pending(writes, row, Form::Values, &[]).await);
+        Ok(loaded?.content)
     }
 }
 

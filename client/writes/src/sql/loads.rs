@@ -43,10 +43,11 @@ impl<D: Dialect> Database<D> {
         writes: &Writes,
         row: &Row<'_>,
         form: Form,
+        read_only: &[String],
     ) -> Result<Loaded, Reason> {
-        let load = |bucket: String| async move { self.load(row, &bucket, form).await };
+        let load = |bucket: String| Box::pin(async move { self.load(row, &bucket, form).await });
         let defaults = async {
-            let mut defaults = self.defaults(row.table(), form).await?;
+            let mut defaults = Box::pin(self.defaults(row.table(), form)).await?;
             defaults.extend(row.key().map(|(name, value)| (name.to_string(), value)));
             Ok(defaults)
         };
@@ -57,7 +58,10 @@ impl<D: Dialect> Database<D> {
         {
             for (column, it) in &table.columns {
                 if it.default.is_computed()
-                    && !content.keys().any(|name| name.eq_ignore_ascii_case(column))
+                    && !content
+                        .keys()
+                        .chain(read_only)
+                        .any(|name| name.eq_ignore_ascii_case(column))
                     && self.catalog.warnings.is_first(&["default", row.table(), column])
                 {
                     warn!(

@@ -13,7 +13,7 @@ use serde::{Deserializer, forward_to_deserialize_any};
 use serde_json::Error;
 
 use super::dialect::Record;
-use super::values::{TimeForm, hexadecimal, timestamp_text};
+use super::values::{TimeForm, hexadecimal, parse_time, timestamp_text};
 use crate::{SqlOptions, Value};
 
 mod digits;
@@ -44,11 +44,22 @@ pub(super) fn from_record<T: DeserializeOwned>(
         match forms.find_map(|form| form.of(&record[position].1)) {
             Some(time) => current.to_mut()[position].1 = time,
             None if reading.has_digits => reading.has_digits = false,
-            None => return Err(error),
+            None => return Err(with_advice(error, &record[position].1, options)),
         }
         failure = Some((position, error, forms));
         reading = Reading { has_digits: reading.has_digits, ..Reading::default() };
     }
+}
+
+/// Explains the error for a time that no other form could replace.
+fn with_advice(error: Error, value: &Value, options: &SqlOptions) -> Error {
+    let is_time = matches!(value, Value::Text(text) if parse_time(text).is_some());
+    if !is_time || TimeForm::all(options).iter().any(|form| form.of(value).is_some()) {
+        return error;
+    }
+    Error::custom(format_args!(
+        "{error}; outside UTC, the field and its column must both have a time zone, or both lack one"
+    ))
 }
 
 /// Returns the names of the types that read these columns, up to the first error. None if `T` is converted from another type.

@@ -142,10 +142,12 @@ impl<K> SqlSource<K> {
         Self { omissions: Omissions::Allow, ..self }
     }
 
-    /// Excludes columns from writes of whole rows, such as counters that only [`Writes::add`] changes.
+    /// Excludes columns from writes of whole rows, such as counters that only [`Writes::add`] changes. Each call adds
+    /// to the earlier ones.
     #[must_use]
     pub fn read_only<C: Into<String>>(self, columns: impl IntoIterator<Item = C>) -> Self {
-        Self { read_only: columns.into_iter().map(Into::into).collect(), ..self }
+        let added = columns.into_iter().map(Into::into);
+        Self { read_only: self.read_only.iter().cloned().chain(added).collect(), ..self }
     }
 
     /// Includes pending operations when a row is loaded. Writes still go to the database at once, *before* the pending
@@ -176,7 +178,7 @@ impl<K> SqlSource<K> {
                 Ok(Loaded { content: database.load(row, "", form).await?.0, is_provisional: false })
             }
             Queue::Read(writes) | Queue::ReadAndWrite(writes) => {
-                database.load_with_pending(writes, row, form).await
+                database.load_with_pending(writes, row, form, &self.read_only).await
             }
         })
     }

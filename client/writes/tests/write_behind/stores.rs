@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_client::cache::{AfterStore, Cache, DataSource as _};
-use scatterhoard_writes::{List, SqlSink, SqlSource};
+use scatterhoard_writes::{List, SqlOptions, SqlSink, SqlSource};
 use serde::{Deserialize, Serialize};
 use sqlx::Executor as _;
 
@@ -196,5 +196,41 @@ async fn a_time_without_an_offset_is_not_loaded_from_another_zone() {
     let sink = SqlSink::postgres(pool.connect(&app.server().url()).await.unwrap()).await.unwrap();
     let loaded: Result<Option<Seen>, _> =
         SqlSource::new(sink, |&id: &i64| Ok(row("users", id))).load(&1).await;
-    assert!(loaded.is_err_and(|error| error.to_string().contains("column at")));
+    assert!(loaded.is_err_and(|error| error.to_string().contains("both have a time zone")));
+}
+
+#[tokio::test]
+async fn unchanged_fields_keep_the_columns_that_are_converted() {
+    #[derive(Serialize, Deserialize)]
+    struct Converted {
+        is_admin: bool,
+        extra: String,
+    }
+    let schema = |declared: &str, text: &str| {
+        format!(
+            "CREATE TABLE users (id bigint PRIMARY KEY, is_admin smallint, extra {declared}); \
+             INSERT INTO users VALUES (1, 1, '{text}')"
+        )
+    };
+    let sqlite = Application::sqlite(&schema("datetime", "2026-01-02T03:04:05+02:00")).await;
+    let postgres = Application::postgres("CREATE EXTENSION hstore").await;
+    postgres.run(&schema("hstore", "a=>1")).await;
+    let with_times = sqlite.sink.with_options(SqlOptions::new().sqlite_times()).await.unwrap();
+    for (app, sink) in [(&sqlite, with_times), (&postgres, postgres.sink.clone())] {
+        let before = app.select("extra", "users").await;
+        let source = SqlSource::new(sink, |&id: &i64| Ok(row("users", id)));
+        let user: Converted = source.load(&1).await.unwrap().unwrap();
+        source.store(&1, &user).await.unwrap();
+        assert_eq!(app.select("extra", "users WHERE is_admin = 1").await, before);
+    }
+}
+
+#[tokio::test]
+async fn each_call_of_read_only_adds_its_columns() {
+    let app = Application::sqlite(USERS).await;
+    let log = Log::start();
+    let source = users(&app).read_only(["credit"]).read_only(["created"]).write_behind(&app.writes);
+    source.store(&3, &User::default()).await.unwrap();
+    let user: User = source.load(&3).await.unwrap().unwrap();
+    assert_eq!((user.credit, log.count("without the default")), (100, 0));
 }

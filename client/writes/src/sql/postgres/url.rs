@@ -103,7 +103,10 @@ fn parse_rest(rest: &str) -> Result<Url, Reason> {
         }
     }
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(kept).finish();
-    let options: PgConnectOptions = format!("postgres:{place}?{query}").parse()?;
+    let options =
+        format!("postgres:{place}?{query}").parse::<PgConnectOptions>().map_err(|error| {
+            format!("{error}; encode #, /, ? and @ in a password as %23, %2F, %3F and %40")
+        })?;
     // PgBouncer refuses this parameter. Each transaction sets it.
     let options = tls.apply(options.extra_float_digits(None))?;
     Ok(Url { options, schema: schema.filter(|it| !it.is_empty()) })

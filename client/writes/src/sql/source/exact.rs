@@ -18,7 +18,7 @@ use crate::sql::session::TableRow;
 /// Decimal types hold at least so many digits after the point, with those before it that amounts have.
 const EXACT_SCALE_MAX: i64 = 8;
 
-const INTEGERS: [&str; 9] = ["bool", "i8", "i16", "i32", "i64", "u8", "u16", "u32", "u64"];
+const INTEGERS: [&str; 8] = ["i8", "i16", "i32", "i64", "u8", "u16", "u32", "u64"];
 const DECIMALS: [&str; 2] = ["rust_decimal::decimal::Decimal", "bigdecimal::BigDecimal"];
 
 /// Returns the name of a type for each column, if that type both serializes and deserializes its field.
@@ -44,6 +44,9 @@ pub(super) fn is_exact(field_type: &str, value: &Value, column: &ColumnType) -> 
         _ if column.is_array => false,
         Kind::Text(_) | Kind::PaddedText(_) | Kind::CaselessText => is_text,
         _ if INTEGERS.contains(&name) => true,
+        kind if name == "bool" => kind == Kind::Bool || !is_postgres,
+        // `hstore` and composite types are loaded as documents.
+        Kind::Other if matches!(value, Value::Text(text) if text.starts_with('{')) => false,
         Kind::Real | Kind::Double if name == "f64" => true,
         // PostgreSQL has one spelling for each value.
         _ if is_text || !is_postgres => is_text && is_postgres,

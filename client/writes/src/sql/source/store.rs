@@ -1,8 +1,8 @@
 //! The columns that are written for a value. A column keeps its exact value if a load of it would return the stored field.
 //!
 //! A field may hold only a part of its column: an `f64` of a `numeric`, or a struct of a document. Then the current row is
-//! loaded, and each field that equals the loaded one is replaced by the value of its column. Rejected: leaving out these
-//! columns, because two concurrent stores would then mix their rows.
+//! loaded, and each field that equals the loaded one is replaced by the value of its column. It is left out only if that
+//! value cannot be written: two concurrent stores would then mix their rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use crate::sql::fields::{Fields, has_documents, struct_fields};
 use crate::sql::loads::Form;
 use crate::sql::rows::parameter;
 use crate::sql::session::TableRow;
-use crate::sql::values::document;
+use crate::sql::values::{document, parse_time, with_sqlite_time};
 use crate::sql::{AnyDatabase, with_database};
 use crate::{Reason, SinkError, WriteError};
 
@@ -251,6 +251,7 @@ impl Current {
                 {
                     *value = number.as_str().into();
                 }
+                Some(current) if is_unchanged && is_converted(&current, column) => return false,
                 // A queue merges later operations on lists and maps only with arrays, objects and `NULL`.
                 Some(Value::Json(json)) if is_unchanged && json.as_str() == "null" => return false,
                 Some(Value::Text(text)) if is_unchanged && matches!(value, Value::Json(_)) => {
@@ -271,6 +272,18 @@ impl Current {
             }
             true
         });
+    }
+}
+
+/// Returns true if writing a loaded value would not restore its column.
+fn is_converted(loaded: &Value, column: &ColumnType) -> bool {
+    let is_postgres = column.cast.is_some();
+    match loaded {
+        // `hstore`, or a composite type.
+        Value::Json(_) => is_postgres && column.kind == Kind::Other && !column.is_array,
+        Value::Text(text) if !is_postgres && column.has_time_option => parse_time(text)
+            .is_some_and(|it| with_sqlite_time(Value::Timestamp(it.timestamp_micros())) != *loaded),
+        _ => false,
     }
 }
 
