@@ -21,6 +21,7 @@ use scatterhoard_tests::process::{
 };
 use scatterhoard_writes::{Counter, Row, Statement, WriteError, Writes};
 use sqlx::PgPool;
+use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
 use crate::release::V0_1_3;
@@ -78,14 +79,10 @@ fn count_while_processes_are_killed(programs: [&Path; 2], producer: Option<&Path
             runtime.spawn(add_likes(writes, additions, stop, seed + number))
         })
         .collect();
-    if let Some(path) = producer {
-        let program =
-            cluster.start_program("producer", Command::new(path).args(cluster.addresses()));
-        let stop = Arc::clone(&stop);
-        assert_eq!(program.receive_line(), "connected");
-        let additions = Arc::clone(&additions);
-        producers.push(runtime.spawn_blocking(move || add_likes_by(program, &additions, &stop)));
-    }
+    producers.extend(
+        producer
+            .map(|path| runtime.spawn_blocking(start_producer(path, &cluster, &additions, &stop))),
+    );
     let mut spared = Vec::from(programs);
     for round in 0.. {
         if round >= kills_count && spared.is_empty() {
@@ -116,12 +113,16 @@ fn count_while_processes_are_killed(programs: [&Path; 2], producer: Option<&Path
         runtime.block_on(producer).expect("no task panics");
     }
 
+    check_likes(&written_likes(&runtime, client, &pool), &additions);
+}
+
+/// Waits until no addition is pending, and returns the likes of each post.
+fn written_likes(runtime: &Runtime, client: Client, pool: &PgPool) -> Vec<i64> {
     let writes = Writes::builder(client).build();
     let is_written = || runtime.block_on(has_no_pending_likes(&writes));
     wait_until("all additions are written", TIMEOUT, is_written);
     let select = sqlx::query_scalar("SELECT likes FROM posts ORDER BY id");
-    let likes: Vec<i64> = runtime.block_on(select.fetch_all(&pool)).expect("it runs");
-    check_likes(&likes, &additions);
+    runtime.block_on(select.fetch_all(pool)).expect("it runs")
 }
 
 fn check_likes(likes: &[i64], additions: &[Additions]) {
@@ -346,7 +347,21 @@ async fn add_likes(writes: Writes, additions: Arc<[Additions]>, stop: Arc<Atomic
     }
 }
 
-/// Likes all posts in rounds, by the recorded `producer.rs`.
+/// Starts the recorded `producer.rs`, and returns the function that drives it.
+fn start_producer(
+    path: &Path,
+    cluster: &Cluster,
+    additions: &Arc<[Additions]>,
+    stop: &Arc<AtomicBool>,
+) -> impl FnOnce() + use<> {
+    let program = cluster.start_program("producer", Command::new(path).args(cluster.addresses()));
+    assert_eq!(program.receive_line(), "connected");
+    let additions = Arc::clone(additions);
+    let stop = Arc::clone(stop);
+    move || add_likes_by(program, &additions, &stop)
+}
+
+/// Likes all posts in rounds.
 fn add_likes_by(mut producer: Program, additions: &[Additions], stop: &AtomicBool) {
     let mut acknowledged_sum = 0;
     while !stop.load(Ordering::Relaxed) {
