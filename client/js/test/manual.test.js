@@ -10,8 +10,8 @@ after(() => node.kill());
 test("the examples of the manual print what their comments say", async () => {
   assert.equal(programs.length, 3);
   for (const program of programs) {
-    const code = program.replace('"redis://localhost:6379/1"', `"${node.url}/1", timeoutMs: ${PATIENCE_MS}`);
-    assert.doesNotMatch(code, /localhost/);
+    const code = program.replace('"redis://127.0.0.1:8001/1"', `"${node.url}/1", timeoutMs: ${PATIENCE_MS}`);
+    assert.notEqual(code, program);
     const [, printed] = /console\.log.* \/\/ (.*)/.exec(code);
     assert.equal(await run(process.execPath, ["--input-type=module", "-e", code]), printed);
   }

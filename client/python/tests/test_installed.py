@@ -40,6 +40,14 @@ def from_git(tmp_path):
     return install(f"git+file://{tmp_path}/git#subdirectory=client/python", tmp_path / "packages")
 
 
+def test_the_first_example_of_the_manual_runs(from_wheel, node):
+    example = (ROOT / "docs/library/python.md").read_text().split("```python")[1].split("```")[0]
+    program = example.replace('"redis://127.0.0.1:8001/1"', f'"{node.url(1)}", timeout={PATIENCE}')
+    assert program != example
+    check = "assert user(17) == user(17) == 'Ada' and users.stats().loads == 2"
+    subprocess.run([sys.executable, "-c", program + check], env=from_wheel, check=True)
+
+
 @pytest.mark.parametrize("source", ["from_wheel", "from_git"])
 def test_the_example_runs(request, source, node, tmp_path):
     environment = request.getfixturevalue(source)
