@@ -125,32 +125,41 @@ fn source_and_target_of_an_import_have_their_own_settings() {
 
 #[test]
 fn a_writer_works_with_the_least_rules_and_exits_without_them() {
-    const SQL: &str = "CREATE TABLE written (id INTEGER)";
+    const SQL: &str = "CREATE TABLE IF NOT EXISTS written (id INTEGER)";
     let authority = Authority::new();
     let users = [
-        "writer +cluster|slots +hoard.pending ~default:*",
+        "writer +cluster|slots +hoard.pending +hoard.pending.read ~default:*",
+        "least +cluster|slots +hoard.pending ~default:*",
         "app +cluster|slots +hoard.pending +hoard.pending.read +eval_ro +time ~default:*",
     ];
     let cluster = start(&authority, 1, &users, &[]);
     let (ca, addr) = (authority.ca(), cluster.ports(0).listen());
     authority.write("allow.toml", format!("statements = [{SQL:?}]"));
     authority.write("app.db", "");
-    let line = format!(
-        "--database sqlite://{} --allow {} --nodes {addr} --cacert {ca} --sni localhost --user writer \
-         --password s3cret",
-        authority.path("app.db"),
-        authority.path("allow.toml")
-    );
-    let mut writer = Command::new(hoard_writer_path());
-    let writer = cluster.start_program("writer", writer.args(line.split(' ')));
-    runtime().block_on(async {
-        let client = Client::connect_with(config(&url("app", addr), Some(ca.clone()), None)).await;
-        let writes = Writes::builder(client.unwrap()).build();
-        writes.execute(Statement::new(SQL)).await.unwrap();
-        writes.wait_until_written(tokio::time::Instant::now() + TIMEOUT).await.unwrap();
-    });
-    writer.kill();
+    let line = |user| {
+        format!(
+            "--database sqlite://{} --allow {} --nodes {addr} --cacert {ca} --sni localhost --user {user} \
+             --password s3cret",
+            authority.path("app.db"),
+            authority.path("allow.toml")
+        )
+    };
+    let write_as = |user| {
+        let mut writer = Command::new(hoard_writer_path());
+        let writer = cluster.start_program(user, writer.args(line(user).split(' ')));
+        runtime().block_on(async {
+            let client =
+                Client::connect_with(config(&url("app", addr), Some(ca.clone()), None)).await;
+            let writes = Writes::builder(client.unwrap()).build();
+            writes.execute(Statement::new(SQL)).await.unwrap();
+            writes.wait_until_written(tokio::time::Instant::now() + TIMEOUT).await.unwrap();
+        });
+        writer.kill();
+    };
+    write_as("writer");
     assert_nothing_denied(&ca, addr);
-    let denied = tool::run(hoard_writer_path(), line.split(' ').chain(["--queue", "other"]));
+    write_as("least");
+    let denied =
+        tool::run(hoard_writer_path(), line("least").split(' ').chain(["--queue", "other"]));
     assert_fails(&denied, "the user needs +hoard.pending ~other:*");
 }
