@@ -11,7 +11,7 @@ test("the examples of the manual print what their comments say", async () => {
   assert.equal(programs.length, 3);
   for (const program of programs) {
     const code = program.replace('"redis://127.0.0.1:8001/1"', `"${node.url}/1", timeoutMs: ${PATIENCE_MS}`);
-    assert.notEqual(code, program);
+    assert.doesNotMatch(code, /:8001/);
     const [, printed] = /console\.log.* \/\/ (.*)/.exec(code);
     assert.equal(await run(process.execPath, ["--input-type=module", "-e", code]), printed);
   }
