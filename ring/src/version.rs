@@ -106,6 +106,10 @@ pub enum Feature {
     DatabaseSettings,
     /// Steps of queues in which dead letters do not take the memory of other tables.
     LetterBudget,
+    /// The generations of the controller in the cluster map, their exchange, and clean stops in data folders.
+    Ancestry,
+    /// Messages of pub/sub that a third node passes on.
+    RelayedMessages,
 }
 
 impl Feature {
@@ -137,7 +141,7 @@ impl Feature {
             Self::DiskLoad | Self::Links | Self::ShortCursors | Self::ManyArguments => {
                 ClusterVersion(4)
             }
-            Self::LetterBudget => ClusterVersion(5),
+            Self::LetterBudget | Self::Ancestry | Self::RelayedMessages => ClusterVersion(5),
         }
     }
 
@@ -168,6 +172,8 @@ impl Feature {
             Self::Retiring => "a recovery with live replicas",
             Self::WholeRuns => "a forwarded command for a whole partition",
             Self::LetterBudget => "a separate limit for dead letters",
+            Self::Ancestry => "the history of a cluster",
+            Self::RelayedMessages => "a message through a third node",
             Self::OneMaster => "one master",
             Self::Links => "a report about links",
             Self::TimeReset => "a step back of the time",
