@@ -2,13 +2,14 @@
 //!
 //! Each node replicates the numbers of its subscribers to all members. So a publisher counts the receivers
 //! without a round trip, and sends a message only to the nodes that need it. Raft is not involved. Nothing is
-//! sent and no timer runs while pub/sub is not used.
+//! sent and no timer runs while pub/sub is not used and no link is broken.
 //!
 //! [`broker`] has the state and makes the decisions. This file adds the lock and the waiting.
 //!
 //! A message is queued for the local subscribers, and for each peer that has subscribers or whose subscriptions are not
 //! known yet (`link.rs`). One task per peer (`tasks.rs`) sends changes and messages in numbered batches, one at a time,
 //! with retries. Keyspace notifications take the same way; the leader's store records them while it applies an entry.
+//! If a peer does not answer, the batches go through a third node (`route.rs`).
 
 mod broker;
 mod link;
@@ -17,6 +18,7 @@ mod monitors;
 mod notifications;
 #[cfg(test)]
 mod recorded;
+pub(crate) mod route;
 mod subscriber;
 pub(crate) mod tasks;
 #[cfg(test)]

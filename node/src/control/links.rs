@@ -1,7 +1,7 @@
 //! Broken links between running members: this node observes its own, gossips them, and combines the reports of all.
 //!
 //! A link leads from one member to another, and works if requests in that direction are answered. The reports are hints for
-//! leaders, readiness, the master and status. They never prove that a node has ended, and remove no member.
+//! leaders, readiness, the master, pub/sub and status. They never prove that a node has ended, and remove no member.
 
 mod graph;
 mod monitor;
@@ -90,6 +90,7 @@ pub(crate) async fn watch(core: Arc<ControlContext>) {
     while core.shared.next_tick(GossipConfig::INTERVAL).await {
         let Some(map) = core.shared.cluster_map.newest() else { continue };
         let faults = observe(&core, &map, &mut monitors);
+        core.partitions.pubsub.check_routes(&map, |node| runs_out_of_reach(&core, node));
         let before = std::mem::replace(&mut *core.links.lock(), faults.clone());
         if before == faults {
             continue;

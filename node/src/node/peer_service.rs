@@ -160,6 +160,9 @@ impl PeerService {
                 let Incoming { body, responder, .. } = request;
                 pubsub::tasks::handle_request(&core.partitions.pubsub, from, &body, responder);
             }
+            RequestKind::RelayedPubSub => {
+                pubsub::route::handle_request(&core.partitions.pubsub, caller, request)
+            }
             RequestKind::Blocking => {
                 request.handle(|it, reply| blocking::handle_message(&core, from, it, reply))
             }

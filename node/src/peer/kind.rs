@@ -63,6 +63,8 @@ request_kinds! {
     Inspect = 0x30,
     /// Sends changes of subscriptions, and published messages.
     PubSub = 0x31,
+    /// As `PubSub`, through a third node, or a probe of such a route.
+    RelayedPubSub = 0x4c,
     /// Reads the cluster map, creates a database, or changes the function libraries.
     Metadata = 0x32,
     /// Changes the script cache, or kills running scripts.

@@ -60,7 +60,7 @@ pub(crate) struct PubSubStats {
     pub(crate) queued_bytes: usize,
 }
 
-/// Returns true if a peer is responsive. The subscribers of other peers are not counted.
+/// Returns true if a peer is responsive. The subscribers of other peers are counted only if a relay reaches them.
 type IsResponsive = Box<dyn Fn(NodeId) -> bool + Send>;
 
 pub(super) struct Broker {
@@ -233,7 +233,8 @@ impl Broker {
             self.work += encoded.len();
             total_bytes += queued_bytes(encoded);
             link.push(encoded.clone());
-            total_count += if (self.is_responsive)(node) { count } else { 0 };
+            let is_reached = (self.is_responsive)(node) || link.route.is_relayed();
+            total_count += if is_reached { count } else { 0 };
         }
         total_count
     }
@@ -279,10 +280,12 @@ impl Broker {
         }
     }
 
-    /// The links of the responsive peers in a scope.
+    /// The links of the reachable peers in a scope.
     fn links_in(&self, scope: Scope) -> impl Iterator<Item = &Link> {
-        let is_included = move |node| scope == Scope::Cluster && (self.is_responsive)(node);
-        self.links.iter().filter(move |&(&node, _)| is_included(node)).map(|(_, link)| link)
+        let included = self.links.iter().filter(move |&(&node, link)| {
+            scope == Scope::Cluster && ((self.is_responsive)(node) || link.route.is_relayed())
+        });
+        included.map(|(_, link)| link)
     }
 
     fn queues_bytes(&self) -> usize {

@@ -2,7 +2,7 @@
 //!
 //! One request is in progress at a time; the next one contains everything that was queued meanwhile. The
 //! receiver ignores a request unless its sequence number is new. So messages arrive in order and at most
-//! once, also after retries and over different connections.
+//! once, also after retries and over different connections or routes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use scatterhoard_wire::field::Field;
 use tokio::sync::Notify;
 
 use super::local::{LocalSubscriptions, SUBSCRIPTIONS_BYTES_MAX, Version};
+use super::route::Route;
 use super::topics::{Matcher, Topics, topic_bytes};
 use super::wire::{
     Counts, EventsSetting, MessageKind, PubSubRequest, PubSubResponse, RECORDS_COUNT_MAX, Update,
@@ -56,6 +57,9 @@ pub(super) struct Link {
     pub(super) queue_bytes: usize,
     /// Wakes the task that sends the requests.
     pub(super) sender: Arc<Notify>,
+    pub(super) route: Arc<Route>,
+    /// There was something to send at the last check, and no response has arrived since.
+    was_pending: bool,
 }
 
 /// A request in progress.
@@ -121,13 +125,23 @@ impl Link {
         std::mem::take(&mut self.queue).len() as u64
     }
 
+    fn is_pending(&self, version: Version) -> bool {
+        !self.queue.is_empty() || self.cursor != version
+    }
+
+    /// Returns true if a request has been without a response since the previous call.
+    pub(super) fn check_stalled(&mut self, version: Version) -> bool {
+        let is_pending = self.is_pending(version);
+        std::mem::replace(&mut self.was_pending, is_pending) && is_pending
+    }
+
     /// Returns `None` if there is nothing to send.
     pub(super) fn next_request(
         &mut self,
         local: &LocalSubscriptions,
         setting: EventsSetting,
     ) -> Option<Request> {
-        if self.queue.is_empty() && self.cursor == local.version {
+        if !self.is_pending(local.version) {
             return None;
         }
         let (mut updates, mut bytes, mut cursor) = (Vec::new(), 0, local.version);
@@ -163,6 +177,7 @@ impl Link {
 
     /// Handles the response to the last request.
     pub(super) fn acknowledge(&mut self, request: &Request, response: &[u8]) {
+        self.was_pending = false;
         let sent = self.queue.drain(..request.messages_count);
         self.queue_bytes -= sent.map(|message| queued_bytes(&message)).sum::<usize>();
         self.is_congested &= self.queue_bytes > REQUEST_BYTES_MAX;

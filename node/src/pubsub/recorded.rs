@@ -1,7 +1,8 @@
-//! The messages of 5078941 for subscriptions are decoded to the same values, and encoded to the same bytes.
+//! The recorded messages for subscriptions are decoded to the same values, and encoded to the same bytes.
 
 use scatterhoard_command::TopicKind;
 use scatterhoard_recorded::Transcript;
+use scatterhoard_ring::NodeId;
 use scatterhoard_store::EventFilter;
 use scatterhoard_wire::field::Field;
 
@@ -31,5 +32,16 @@ fn requests_and_responses_are_those_of_5078941() {
     let block = transcript.block("bits of notify-keyspace-events");
     for letter in "K E g $ l s h z x e t m d n".split(' ') {
         block.check_bytes(letter, &letter.parse::<EventFilter>().unwrap().bits().to_be_bytes());
+    }
+}
+
+#[test]
+fn relayed_requests_are_those_of_0_1_4() {
+    let mut transcript = Transcript::open("0.1.4/pubsub.txt");
+    for (name, body) in [("a relayed request", &b"body"[..]), ("a probe", b"")] {
+        let request = RelayedRequest { from: NodeId::new(1), to: NodeId::new(2), body };
+        let block = transcript.block(name);
+        block.check_bytes("request", &request.encode());
+        assert_eq!(RelayedRequest::decode(&block.bytes("request")[..]).unwrap(), request);
     }
 }

@@ -14,13 +14,13 @@ use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 
 use super::link::Request;
+use super::route::Route;
 use super::{CONFIRM_TIMEOUT, PubSub};
-use crate::peer::kind::RequestKind;
 use crate::peer::request::member_target;
 
 /// Time for which a request is retried. Then all messages for the peer are dropped. Long enough to detect a
 /// broken connection and to open a new one.
-const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -60,21 +60,29 @@ fn update_links(pubsub: &Arc<PubSub>, map: &ClusterMap, senders: &mut BTreeMap<N
     });
     for (&node, member) in map.members.iter().filter(|&(&node, _)| node != shared.node) {
         senders.entry(node).or_insert_with(|| {
-            let woken = Arc::clone(&broker.add_link(node).sender);
+            let link = broker.add_link(node);
+            let woken = Arc::clone(&link.sender);
+            let route = Arc::clone(&link.route);
             let (pubsub, to) = (Arc::clone(pubsub), member_target(member));
-            shared.spawn_guarded(async move { run_sender(&pubsub, to, &woken).await })
+            shared.spawn_guarded(async move {
+                tokio::select! {
+                    biased;
+                    () = run_sender(&pubsub, to, &route, &woken) => {}
+                    () = route.maintain(&pubsub.shared, to) => {}
+                }
+            })
         });
     }
 }
 
-async fn run_sender(pubsub: &PubSub, to: Target, woken: &Notify) {
+async fn run_sender(pubsub: &PubSub, to: Target, route: &Route, woken: &Notify) {
     loop {
         let request = pubsub.broker.lock().next_request(to.node);
         let Some(request) = request else {
             woken.notified().await;
             continue;
         };
-        let response = send(pubsub, to, &request).await;
+        let response = send(pubsub, to, route, &request).await;
         let broker = &mut *pubsub.broker.lock();
         let Some(link) = broker.links.get_mut(&to.node) else { return };
         match response {
@@ -87,15 +95,15 @@ async fn run_sender(pubsub: &PubSub, to: Target, woken: &Notify) {
 }
 
 /// Sends a request, with retries. Returns `None` after the timeout.
-async fn send(pubsub: &PubSub, to: Target, request: &Request) -> Option<Bytes> {
+async fn send(pubsub: &PubSub, to: Target, route: &Route, request: &Request) -> Option<Bytes> {
     let is_small = request.body.len() <= CONTROL_BYTES_MAX;
     let class = if is_small { ConnectionClass::Control } else { ConnectionClass::Bulk };
-    let (kind, deadline) = (RequestKind::PubSub.number(), Instant::now() + SEND_TIMEOUT);
+    let deadline = Instant::now() + SEND_TIMEOUT;
     let set_lagging = |is_lagging| {
         pubsub.broker.lock().links.entry(to.node).and_modify(|link| link.is_lagging = is_lagging);
     };
     while Instant::now() < deadline {
-        match pubsub.shared.peers.call(to, class, kind, request.body.clone(), deadline).await {
+        match route.call(&pubsub.shared, to, class, &request.body, deadline).await {
             Ok(response) => {
                 set_lagging(false);
                 return Some(response);

@@ -1,6 +1,7 @@
 //! The request with which a node sends subscriptions and messages to a peer, and its response.
 
 use scatterhoard_command::{ChannelKind, TopicKind};
+use scatterhoard_ring::NodeId;
 use scatterhoard_wire::field::{Counted, Plain, Rest};
 use scatterhoard_wire::layout;
 
@@ -31,6 +32,15 @@ layout! {
         Used = 0,
         /// The node has never had a subscription. It sends no request that would tell so.
         Unused = 1,
+    }
+
+    /// The envelope of a request on both hops of its route. The response is that of its target.
+    #[derive(Debug, PartialEq, Eq)]
+    pub(super) struct RelayedRequest<'a> (version VERSION) {
+        pub(super) from: NodeId,
+        pub(super) to: NodeId,
+        /// An encoded [`PubSubRequest`]. Empty in a probe, whose response is empty too.
+        pub(super) body: &'a [u8] as Rest,
     }
 
     /// `notify-keyspace-events` of the cluster. The greatest value wins; the default means that it was never set.

@@ -24,7 +24,12 @@ fn kinds_of_requests_keep_their_numbers() {
 #[test]
 fn every_kind_of_request_is_in_recorded_traffic() {
     let mut recorded = kinds_in("traffic.txt");
-    let lists = ["5078941/request-kinds.txt", "0.1.2/request-kinds.txt", "0.1.3/request-kinds.txt"];
+    let lists = [
+        "5078941/request-kinds.txt",
+        "0.1.2/request-kinds.txt",
+        "0.1.3/request-kinds.txt",
+        "0.1.4/request-kinds.txt",
+    ];
     for mut listed in lists.map(Transcript::open) {
         recorded.extend(listed.blocks().flat_map(|block| block.bytes("number")));
     }

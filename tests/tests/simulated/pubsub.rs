@@ -1,9 +1,11 @@
-//! Publish and subscribe, and keyspace notifications, in simulated time, while nodes fail and join.
+//! Publish and subscribe, and keyspace notifications, in simulated time, while nodes fail and join, and links are cut.
 
 use std::time::Duration;
 
+use scatterhoard_check::failure::Failure::History;
+use scatterhoard_ring::ClusterVersion;
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
+use scatterhoard_tests::sim::{Cluster, Connection, Port, Traffic};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -244,4 +246,96 @@ fn a_replaced_value_has_the_events_of_redis_8() {
             pushes.take(9).map(|it| it.replace("[message __keyspace@0__:k ", "").replace(']', ""));
         assert_eq!(Vec::from_iter(names).join(" "), expected, "{commands}");
     }
+}
+
+#[test]
+fn subscriptions_and_messages_of_all_kinds_cross_a_cut_link() {
+    let mut cluster = Cluster::builder(3).build(1692);
+    let before = subscribe(&mut cluster, 2, Port::AnyKey, "subscribe c");
+    cluster.split(&[1], &[2]);
+    let at_once = subscribe(&mut cluster, 2, Port::AnyKey, "psubscribe p*");
+    assert_eq!(send(&mut cluster, 1, "PUBLISH c 1\nPUBLISH p 2"), "1\n1");
+    cluster.wait(6 * SECOND);
+    let later = subscribe(&mut cluster, 2, Port::AnyKey, "ssubscribe s");
+    let large = "x".repeat(100_000);
+    let commands = format!("SPUBLISH s 3\nPUBLISH c {large}\nPUBSUB NUMSUB c");
+    assert_eq!(send(&mut cluster, 1, &commands), "1\n1\n[c 1]");
+    assert!(payloads(&mut cluster, &before) == ["1", &large]);
+    assert_eq!(payloads(&mut cluster, &at_once), ["2"]);
+    assert_eq!(payloads(&mut cluster, &later), ["3"]);
+    cluster.crash(2);
+    cluster.wait(3 * SECOND);
+    assert_eq!(send(&mut cluster, 1, "PUBLISH c 4"), "0");
+}
+
+#[test]
+fn notifications_cross_a_link_that_is_blocked_in_one_direction() {
+    let mut cluster = Cluster::builder(3).replicas(1).build(1693);
+    let leader = cluster.leader_of("k");
+    let other = 1 + leader % 3;
+    cluster.block(Traffic::Tcp, &[leader], &[other]);
+    cluster.wait(4 * SECOND);
+    let subscriber = subscribe(&mut cluster, other, Port::AnyKey, "subscribe __keyspace@0__:k");
+    assert_eq!(send(&mut cluster, leader, "PUBSUB CHANNELS"), "[__keyspace@0__:k]");
+    assert_eq!(send(&mut cluster, leader, "CONFIG SET notify-keyspace-events KA"), "OK");
+    assert_eq!(send(&mut cluster, leader, "SET k v\nDEL k"), "OK\n1");
+    assert_eq!(payloads(&mut cluster, &subscriber), ["set", "del"]);
+}
+
+/// A change of the network, and the number of messages after it: ten per second.
+type Phase = (fn(&mut Cluster), usize);
+
+/// Publishes on node 1 for a subscriber on node 2.
+fn assert_all_arrive_once(mut cluster: Cluster, phases: &[Phase]) {
+    let subscriber = subscribe(&mut cluster, 2, Port::AnyKey, "subscribe c");
+    let publisher = cluster.open_connection(1, Port::AnyKey);
+    let mut sent = Vec::new();
+    for &(change, messages_count) in phases {
+        change(&mut cluster);
+        for _ in 0..messages_count {
+            cluster.send_command(&publisher, &format!("PUBLISH c {}", sent.len()));
+            sent.push(sent.len().to_string());
+            cluster.wait(SECOND / 10);
+        }
+    }
+    assert_eq!(payloads(&mut cluster, &subscriber), sent, "{History}");
+}
+
+#[test]
+fn messages_arrive_once_and_in_order_while_a_link_flaps() {
+    let phases: [Phase; 7] = [
+        // A request arrives on both routes, because only its response is lost.
+        (|it| it.cut(2, 1), 20),
+        (Cluster::heal, 15),
+        // A request arrives after later ones.
+        (|it| it.block(Traffic::Tcp, &[1], &[2]), 8),
+        (Cluster::heal, 5),
+        (|it| it.split(&[1], &[2]), 60),
+        (Cluster::heal, 0),
+        (|it| it.crash(3), 20),
+    ];
+    assert_all_arrive_once(Cluster::builder(3).build(1694), &phases);
+}
+
+#[test]
+fn another_node_replaces_a_relay_that_fails_or_loses_its_link() {
+    let phases: [Phase; 7] = [
+        (|it| it.split(&[1, 4, 5], &[2]), 20),
+        (Cluster::heal, 0),
+        (|it| it.split(&[1, 5], &[2]), 10),
+        (|it| it.crash(3), 20),
+        (Cluster::heal, 0),
+        (|it| it.split(&[1], &[2]), 10),
+        (|it| it.split(&[4], &[2]), 20),
+    ];
+    assert_all_arrive_once(Cluster::builder(5).build(1695), &phases);
+}
+
+#[test]
+fn nothing_is_relayed_in_cluster_version_4() {
+    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::new(4)).build(1696);
+    let subscriber = subscribe(&mut cluster, 2, Port::AnyKey, "subscribe c");
+    cluster.split(&[1], &[2]);
+    send(&mut cluster, 1, "PUBLISH c m");
+    assert!(payloads(&mut cluster, &subscriber).is_empty());
 }
