@@ -54,6 +54,7 @@ const PLANNED: &[&str] = &[
     "served with broken links: Udp",
     "served with broken links: Inbound",
     "served with broken links: Outbound",
+    "messages crossed a broken link",
     "Hold",
     "SlowDown",
     "Starve",

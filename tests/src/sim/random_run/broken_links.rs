@@ -6,17 +6,20 @@
 //! - If no node serves all of them, the nodes stay ready, so that a load balancer keeps some.
 //! - A node to which nobody can connect gets no entries, and cannot be asked for its own. It counts as absent if another crashes.
 //! - Before the cluster version has reports about links, only the first rule holds.
+//!
+//! Published messages cross a single broken link once and in order, if its two ends and a third node are members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rand::RngExt;
+use scatterhoard_check::failure::Failure::History;
 use scatterhoard_check::history::Action;
 use scatterhoard_ring::Feature;
 
 use super::workload::KEYS;
 use super::{RandomRun, restart_exited};
-use crate::sim::{Cluster, Port, Traffic};
+use crate::sim::{Cluster, Port, ProcessState, Traffic};
 
 /// Time before the first check. Gossip and the connections have then given up on a silent peer.
 const DETECTION_TIME: Duration = Duration::from_secs(4);
@@ -85,6 +88,13 @@ impl RandomRun {
             keys.retain(|key| has_connected_majority(cluster, key, node, separated));
             is_served(cluster, &keys, has_reports)
         });
+        if let &[other] = separated
+            && has_relay(&mut self.cluster, [node, other])
+        {
+            check_messages(&mut self.cluster, node, other);
+            check_messages(&mut self.cluster, other, node);
+            self.cluster.count("messages crossed a broken link");
+        }
     }
 
     /// Returns the nodes that no longer have connections both to and from `node`.
@@ -110,6 +120,33 @@ impl RandomRun {
             BrokenLinks::Inbound | BrokenLinks::Outbound => all,
         }
     }
+}
+
+/// Returns true if a third member can pass on the messages between the ends of the only broken link.
+fn has_relay(cluster: &mut Cluster, ends: [usize; 2]) -> bool {
+    let mut members = cluster.nodes();
+    members.retain(|&it| matches!(cluster.process_state(it), ProcessState::Member));
+    let version = Feature::RelayedMessages.version().number().into();
+    members.len() > 2
+        && ends.iter().all(|it| members.contains(it) && cluster.versions(*it).1 >= version)
+}
+
+fn check_messages(cluster: &mut Cluster, from: usize, to: usize) {
+    let channel = format!("links-{}", cluster.elapsed().as_millis());
+    let subscriber = cluster.open_connection(to, Port::AnyKey);
+    cluster.send_without_reply(&subscriber, &format!("SUBSCRIBE {channel}"));
+    // One of the two may have joined a moment ago.
+    cluster.wait_until("a subscription crosses a broken link", |cluster| {
+        cluster.send_once(from, &format!("PUBSUB NUMSUB {channel}")) == format!("[{channel} 1]")
+    });
+    let mut expected = vec![format!("[subscribe {channel} 1]")];
+    for number in 0..5 {
+        cluster.send_once(from, &format!("PUBLISH {channel} {number}"));
+        expected.push(format!("[message {channel} {number}]"));
+    }
+    let pushes = expected.iter().map_while(|_| cluster.receive_push(&subscriber, DETECTION_TIME));
+    assert_eq!(Vec::from_iter(pushes), expected, "{History} messages from n{from} to n{to}");
+    cluster.close_connection(&subscriber);
 }
 
 /// Returns true if a majority of the key's voters reach each other. All faulty links end at `node`.
