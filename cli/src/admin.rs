@@ -16,6 +16,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::bail;
+use scatterhoard_api::Status;
 use tokio::time::Instant;
 
 use crate::args::{AdminArgs, DrainArgs, LeaveArgs, ReadyArgs, RecoverArgs};
@@ -129,17 +130,31 @@ pub(crate) fn recover(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         progress::pause(5 * READY_POLL_INTERVAL);
         response = get(client, "/api/lost-groups")?;
     }
-    match (response.status, response.text.is_empty()) {
-        (200, true) => {
-            print_text("every partition and the controller have a quorum\n");
-            Ok(ExitCode::SUCCESS)
+    let (text, code) = match (response.status, response.text.as_str()) {
+        (200, "") => ("every partition and the controller have a quorum\n", ExitCode::SUCCESS),
+        (200, text) => (text, ExitCode::FAILURE),
+        _ => {
+            print_text(&other_problems(client).unwrap_or_default());
+            return response_error(client, &response);
         }
-        (200, false) => {
-            print_text(&response.text);
-            Ok(ExitCode::FAILURE)
-        }
-        _ => response_error(client, &response),
-    }
+    };
+    print_text(text);
+    print_text(&other_problems(client).unwrap_or_default());
+    Ok(code)
+}
+
+/// The problems in the status, except for lost quorums: `/api/lost-groups` has newer decisions about those.
+fn other_problems(client: &HttpClient) -> Option<String> {
+    let status: Status =
+        decode(&get(client, "/api/status").ok()?.text, terminal::make_plain).ok()?;
+    let problems = status.problems?;
+    Some(
+        problems
+            .iter()
+            .filter(|it| it.kind != "lost_quorum")
+            .map(status::describe_problem)
+            .collect(),
+    )
 }
 
 /// `hoard bootstrap`.

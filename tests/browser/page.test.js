@@ -64,6 +64,7 @@ describe("the web page", () => {
       await rename(`${stored.dir}/3/data`, `${stored.dir}/3/moved`);
       await shows(page, "#folders .problem", "3/data");
       await shows(page, "#summary", "The data folder of n3 needs attention");
+      await shows(page, "#problems li", /warning: the data folder of n3.*3\/data/);
       await checkAppearance(page, "disk-fault");
       await stored.run("down");
       await stored.run("start", 1);

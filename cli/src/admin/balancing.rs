@@ -15,9 +15,6 @@ use crate::output::{progress, terminal};
 use crate::print_text;
 use crate::remote::http_client::HttpClient;
 
-/// Below this number of ids, operators are warned: two changes to the maximum number of partitions may use them up.
-const IDS_LOW: usize = 4096;
-
 /// `hoard partitions`.
 pub(crate) fn partitions(args: &PartitionsArgs) -> anyhow::Result<ExitCode> {
     let client = &HttpClient::new(&args.admin)?;
@@ -73,10 +70,7 @@ pub(crate) fn describe(partitioning: &Partitioning) -> String {
 
 /// A line that warns of few remaining ids.
 pub(crate) fn ids_warning(partitioning: &Partitioning) -> Option<String> {
-    let left = partitioning.ids_left;
-    (left < IDS_LOW).then(|| {
-        format!("only {left} partition ids are left: without them, partitions no longer split or merge\n")
-    })
+    partitioning.ids_warning().map(|text| text + "\n")
 }
 
 fn load_preview(client: &HttpClient, assumed: Option<PartitionCount>) -> anyhow::Result<Preview> {

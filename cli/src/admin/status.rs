@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use scatterhoard_api::{
     ClusterStatus, DataFolder, DatabaseUsage, FailedReplica, HitRatioEstimate, LaggingFollower,
-    Level, LostGroup, Member, MemberState, Partition, Queues, Status,
+    Level, LostGroup, Member, MemberState, Partition, Problem, Queues, Status,
 };
 
 use crate::admin;
@@ -34,7 +34,9 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     // The node asks the other members itself: from here, their HTTP ports may be unreachable.
     let may_evict = overview.cluster.members.iter().any(|it| it.memory_limit_bytes > Some(0));
     let lacks_sizes = overview.cluster.database_usage.iter().any(|it| it.keys.is_none());
+    // This also waits longer for a leader that has not answered.
     if may_evict
+        || overview.cluster.summary.all_served == Some(false)
         || lacks_sizes
         || !overview.data_folders.is_empty()
         || !overview.cluster.partitions.iter().all(is_known)
@@ -43,13 +45,13 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
             .with_context(|| client.to_string())?;
     }
     overview.query_leaders(|http| {
-        let response = admin::get(&client.for_member(http)?, "/api/status").ok()?;
+        let response = admin::get(&client.for_member(http)?, "/api/status?local").ok()?;
         parse(&response.text).ok()
     });
     if overview.cluster.members.iter().any(|it| it.compression.is_some()) {
         overview.compression = compression::summary(client).ok();
     }
-    // The summary names one problem, of the replicas of this node. In a cluster that is not ready, the query could wait long.
+    // Nodes search their queues only every few seconds. In a cluster that is not ready, the query could wait long.
     if overview.cluster.ready {
         overview.queues = get_json(client, "/api/queues").unwrap_or_default();
     }
@@ -58,10 +60,11 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn parse(response: &str) -> anyhow::Result<Overview> {
-    let Status { cluster, name, not_ready, details, data_folders, .. } =
+    let Status { cluster, name, not_ready, problems, details, data_folders, .. } =
         admin::decode(response, terminal::make_plain)?;
     let Some((id, mut cluster)) = cluster.zip(details) else {
-        return Err(not_member(&not_ready));
+        let texts = problems.map(|all| all.into_iter().map(|it| it.text).collect());
+        return Err(not_member(&texts.unwrap_or(not_ready)));
     };
     cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
     let hit_ratios = cluster.hit_ratio_estimate.take().into_iter().collect();
@@ -69,6 +72,7 @@ fn parse(response: &str) -> anyhow::Result<Overview> {
         id,
         name,
         cluster,
+        problems,
         data_folders,
         compression: None,
         hit_ratios,
@@ -83,6 +87,16 @@ fn describe_usage(usage: &DatabaseUsage) -> String {
     });
     let protection = if usage.protected { ", protected from eviction" } else { "" };
     format!("keys of {name}: {size}, {} evicted{protection}\n", usage.evicted_keys)
+}
+
+/// The line for a problem.
+pub(crate) fn describe_problem(problem: &Problem) -> String {
+    let level = if problem.level == Level::Critical { "critical" } else { "warning" };
+    let readiness =
+        if problem.affects_ready || problem.affects_node_ready { ", not ready" } else { "" };
+    let command = problem.command.as_deref().filter(|&it| it != "hoard status");
+    let advice = command.map(|it| format!(" (try `{it}`)")).unwrap_or_default();
+    format!("{level}{readiness}: {}{advice}\n", problem.text)
 }
 
 /// The error for a node that is not a member, from its reasons.
@@ -100,6 +114,8 @@ struct Overview {
     /// Name of the node.
     name: String,
     cluster: ClusterStatus,
+    /// `None` from an earlier release.
+    problems: Option<Vec<Problem>>,
     data_folders: Vec<DataFolder>,
     /// The line about it, if a member uses it.
     compression: Option<String>,
@@ -245,6 +261,32 @@ impl Overview {
     /// Lists the problems with the names of the affected members and partitions, or reports that there are
     /// none.
     fn render_problems(&self) -> String {
+        let mut lines = match &self.problems {
+            Some(problems) => problems.iter().map(describe_problem).collect(),
+            None => self.derive_problems(),
+        };
+        for (name, _) in self.queues.iter().filter(|(_, queue)| queue.dead_letters > 0) {
+            let text = format!("the queue {name} has dead letters");
+            if !lines.contains(&text) {
+                let _infallible = writeln!(lines, "warning: {text} (try `hoard queues`)");
+            }
+        }
+        match self.cluster.summary.all_served {
+            Some(true) if !lines.is_empty() => lines += "All requests are served.\n",
+            Some(false) if lines.is_empty() => {
+                lines += "no problem is known, but a leader has not answered in time\n"
+            }
+            Some(_) | None => {}
+        }
+        match (lines.is_empty(), &self.cluster.zone_risk) {
+            (true, None) => "all is well\n".to_owned(),
+            (true, Some(_)) => "apart from this risk, all is well\n".to_owned(),
+            (false, _) => lines,
+        }
+    }
+
+    /// The problems of a node of an earlier release, which has no list of them.
+    fn derive_problems(&self) -> String {
         let ids = |is: fn(&Partition) -> bool| {
             let ids = self.cluster.partitions.iter().filter(|partition| is(partition));
             ids.map(|partition| format!("p{}", partition.id)).collect::<Vec<_>>().join(" ")
@@ -286,20 +328,12 @@ impl Overview {
             }
             lines.push('\n');
         }
-        for (name, _) in self.queues.iter().filter(|(_, queue)| queue.dead_letters > 0) {
-            let _infallible =
-                writeln!(lines, "the queue {name} has dead letters: see `hoard queues`");
-        }
         lines += &persistence::problems(&self.data_folders);
         lines.extend(self.cluster.partitioning.as_ref().and_then(balancing::ids_warning));
         if self.cluster.summary.level != Level::Ok {
             let _infallible = writeln!(lines, "{}", self.cluster.summary.text);
         }
-        match (lines.is_empty(), &self.cluster.zone_risk) {
-            (true, None) => "all is well\n".to_owned(),
-            (true, Some(_)) => "apart from this risk, all is well\n".to_owned(),
-            (false, _) => lines,
-        }
+        lines
     }
 }
 

@@ -7,11 +7,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_api::{Event, EventKind, Level};
+use scatterhoard_api::{Event, EventKind, Level, Summary};
 use scatterhoard_ring::{Epoch, NodeId, PartitionCount, PartitionId, SlotRange};
 use scatterhoard_store::UnixMillis;
-
-use crate::admin::summary::Summary;
 
 /// Maximum number of events. A failure of one of a hundred nodes causes about ten.
 const EVENTS_COUNT_MAX: usize = 1000;
@@ -95,9 +93,9 @@ impl EventLog {
         log.level = Some((summary.level, now));
     }
 
-    /// Time since when the cluster has had the current level.
-    pub(crate) fn level_since(&self) -> Option<UnixMillis> {
-        self.0.lock().level.map(|(_, since)| since)
+    /// Time since when the cluster has had this level; `None` if this node has last observed another one.
+    pub(crate) fn level_since(&self, level: Level) -> Option<UnixMillis> {
+        self.0.lock().level.filter(|&(last, _)| last == level).map(|(_, since)| since)
     }
 
     /// Adds an event that is not visible in observations.

@@ -43,6 +43,7 @@ use crate::admin::context::{AdminContext, CommandExecutor};
 use crate::admin::inspect;
 use crate::admin::metrics;
 use crate::admin::preview;
+use crate::admin::problems::{Problems, Scope};
 use crate::admin::readiness;
 use crate::admin::scale;
 use crate::admin::status;
@@ -211,10 +212,7 @@ async fn handle_request(
             let text = deprecated::with_old_metrics(metrics::text(core));
             typed_response(StatusCode::OK, "text/plain; version=0.0.4", text)
         }
-        Operation::Status if query_value(query, "cluster").is_some() => {
-            json_response(&deprecated::with_old_fields(&inspect::complete_status(core).await))
-        }
-        Operation::Status => json_response(&deprecated::with_old_fields(&status::local(core))),
+        Operation::Status => status_response(core, query).await,
         Operation::Statistics => inspect(InspectRequest::Statistics).await,
         Operation::History => history_response(core, query).await,
         Operation::Events => inspect(InspectRequest::Events).await,
@@ -262,6 +260,17 @@ fn waits_for_import(operation: Operation, method: &hyper::Method) -> bool {
         || !method.is_safe() && operation != Bootstrap
 }
 
+async fn status_response(core: &Arc<AdminContext>, query: &str) -> Response<Body> {
+    let status = if query_value(query, "cluster").is_some() {
+        inspect::complete_status(core).await
+    } else if query_value(query, "local").is_some() {
+        status::describe(core, &status::Reports::new(), Vec::new())
+    } else {
+        inspect::plain_status(core).await
+    };
+    json_response(&deprecated::with_old_fields(&status))
+}
+
 async fn estimate_response(core: &Arc<AdminContext>) -> Response<Body> {
     match compression::estimate(core).await {
         Some(estimate) => json_response(&estimate),
@@ -283,21 +292,29 @@ async fn readiness_response(core: &Arc<AdminContext>, query: &str) -> Response<B
         query_value(query, "startup").is_some() && core.control.bootstrap.was_cold_start();
     let excepted =
         query_value(query, "cluster").filter(|_| !is_first).map(|_| query_values(query, "except"));
-    let reasons = match excepted.map(|names| members_named(core, names)) {
-        None => readiness::not_ready(core),
-        Some(Ok(excepted)) => match status::not_ready(core, &excepted) {
-            none if none.is_empty() => persistence::missing_voters(core, &excepted).await,
-            reasons => reasons,
-        },
+    let (scope, excepted) = match excepted.map(|names| members_named(core, names)) {
+        None => (Scope::Node, BTreeSet::new()),
+        Some(Ok(excepted)) => (Scope::Cluster, excepted),
         Some(Err(name)) => {
             return text_response(StatusCode::NOT_FOUND, format!("no member named {name}\n"));
         }
     };
+    let problems = Problems::find_except(core, &excepted);
+    let mut reasons = problems.reasons(scope);
+    if reasons.is_empty() && scope == Scope::Cluster {
+        reasons = persistence::missing_voters(core, &excepted).await;
+    }
     let (code, mut lines) = match reasons.is_empty() {
         true => (StatusCode::OK, vec!["ok".to_owned()]),
         false => (StatusCode::SERVICE_UNAVAILABLE, reasons),
     };
-    if query_value(query, "verbose").is_some() {
+    let is_verbose = query_value(query, "verbose").is_some();
+    // Probes may compare the body of a success with `ok`.
+    if is_verbose || code != StatusCode::OK {
+        let others = problems.iter().filter(|it| !scope.is_affected_by(it));
+        lines.extend(others.map(|it| format!("also: {}", it.text)));
+    }
+    if is_verbose {
         lines.extend(readiness::tolerances(core));
     }
     text_response(code, lines.join("\n") + "\n")

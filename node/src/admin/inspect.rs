@@ -17,7 +17,7 @@ use crate::admin::context::AdminContext;
 use crate::admin::database_usage;
 use crate::admin::hit_ratio;
 use crate::admin::replication;
-use crate::admin::status::{self, PartitionReport};
+use crate::admin::status::{self, PartitionReport, Reports};
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
 use crate::control::messages::InspectRequest;
@@ -28,6 +28,9 @@ use crate::stats::ErrorCode;
 
 /// Timeout of a member's response. A page with the state of a cluster should not wait longer for a failed member.
 const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Time for which a plain status waits for the problems of other members. Scripts poll it during failures.
+const PROBLEMS_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Minimum interval between two collections. They need no password, and cause work on every member. An open page needs
 /// about two per second.
@@ -64,12 +67,7 @@ pub(crate) async fn collect(
     core: &Arc<AdminContext>,
     request: &InspectRequest,
 ) -> Vec<MemberReport<Value>> {
-    {
-        // Callers wait for the lock in the order of their arrival.
-        let mut next = core.next_collection.lock().await;
-        tokio::time::sleep_until(*next).await;
-        *next = Instant::now() + COLLECTION_INTERVAL_MIN;
-    }
+    wait_for_turn(core).await;
     let Some(map) = core.member_map() else { return Vec::new() };
     let reports = map.members.values().map(async |member| {
         let report = if member.node == core.shared.node {
@@ -85,31 +83,65 @@ pub(crate) async fn collect(
     join_all(reports).await
 }
 
+async fn wait_for_turn(core: &AdminContext) {
+    // Callers wait for the lock in the order of their arrival.
+    let mut next = core.next_collection.lock().await;
+    tokio::time::sleep_until(*next).await;
+    *next = Instant::now() + COLLECTION_INTERVAL_MIN;
+}
+
+/// The status as this node sees it, with the problems of the members that answer soon: only a leader knows all reasons
+/// for which it rejects writes.
+pub(crate) async fn plain_status(core: &AdminContext) -> Status {
+    let deadline = Instant::now() + PROBLEMS_TIMEOUT;
+    let map = core.member_map();
+    let members = map.iter().flat_map(|it| it.members.values());
+    let others = Vec::from_iter(
+        members.filter(|it| it.node != core.shared.node && status::is_answering(core, it.node)),
+    );
+    let mut reports = Reports::new();
+    if !others.is_empty() && tokio::time::timeout_at(deadline, wait_for_turn(core)).await.is_ok() {
+        let calls = others.into_iter().map(async |member| {
+            let call = InspectRequest::Partitions.call(
+                &core.shared.peers,
+                member_target(member),
+                deadline,
+            );
+            Some((member.name.clone(), Vec::deserialize(call.await.ok()?).ok()?))
+        });
+        reports.extend(join_all(calls).await.into_iter().flatten());
+    }
+    status::describe(core, &reports, Vec::new())
+}
+
 /// The status as this node sees it, but with the partitions as their leaders see them: only these know the followers.
 /// `copies` has the size of each copy in progress.
 pub(crate) async fn complete_status(core: &Arc<AdminContext>) -> Status {
     let reports = collect(core, &InspectRequest::Partitions).await;
-    let folders = reports.iter().flat_map(partition_reports).filter_map(|report| match report {
-        PartitionReport::Folder { data_folder } => Some(data_folder),
+    let decoded = Reports::from_iter(
+        reports.iter().filter_map(|it| Some((it.member.clone(), partition_reports(it)?))),
+    );
+    let folders = decoded.values().flatten().filter_map(|report| match report {
+        PartitionReport::Folder { data_folder } => Some(data_folder.clone()),
         PartitionReport::Copying { .. }
-        | PartitionReport::Evictions { .. }
+        | PartitionReport::Member { .. }
         | PartitionReport::Led(_) => None,
     });
-    let mut status = status::with_folders(core, folders.collect());
+    let mut status = status::describe(core, &decoded, folders.collect());
     add_partition_reports(&mut status, &reports);
     status.details.iter_mut().for_each(replication::add_progress);
     status.details.iter_mut().for_each(database_usage::add_sizes);
     status
 }
 
-fn partition_reports(report: &MemberReport<Value>) -> Vec<PartitionReport> {
-    report.report().and_then(|it| Vec::deserialize(it).ok()).unwrap_or_default()
+fn partition_reports(report: &MemberReport<Value>) -> Option<Vec<PartitionReport>> {
+    report.report().and_then(|it| Vec::deserialize(it).ok())
 }
 
 fn add_partition_reports(status: &mut Status, reports: &[MemberReport<Value>]) {
     let copies = status.copies.insert(Vec::new());
     for report in reports {
-        for partition in partition_reports(report) {
+        for partition in partition_reports(report).unwrap_or_default() {
             match partition {
                 PartitionReport::Copying { id, copied_bytes } => copies.push(ReplicaCopy {
                     partition: id,
@@ -122,13 +154,13 @@ fn add_partition_reports(status: &mut Status, reports: &[MemberReport<Value>]) {
                         *known = *led;
                     }
                 }
-                PartitionReport::Evictions { database_usage } if report.member != status.name => {
+                PartitionReport::Member { database_usage, .. } if report.member != status.name => {
                     status
                         .details
                         .iter_mut()
                         .for_each(|it| database_usage::add_evictions(it, &database_usage));
                 }
-                PartitionReport::Evictions { .. }
+                PartitionReport::Member { .. }
                 | PartitionReport::Led(None)
                 | PartitionReport::Folder { .. } => {}
             }

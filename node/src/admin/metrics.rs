@@ -7,7 +7,6 @@ mod databases;
 mod disk;
 mod replication;
 
-use std::collections::BTreeSet;
 use std::fmt::{Display, Write as _};
 use std::sync::atomic::Ordering;
 
@@ -20,6 +19,7 @@ use crate::admin::compression;
 use crate::admin::context::AdminContext;
 use crate::admin::hit_ratio;
 use crate::admin::partitioning;
+use crate::admin::problems::{Problems, Scope};
 use crate::admin::readiness;
 use crate::admin::status;
 use crate::admin::versions;
@@ -341,9 +341,10 @@ fn clients(page: &mut MetricsPage, core: &AdminContext) {
 }
 
 fn ready(page: &mut MetricsPage, core: &AdminContext) {
-    let ready = u8::from(readiness::not_ready(core).is_empty());
+    let problems = Problems::find(core);
+    let ready = u8::from(problems.is_ready(Scope::Node));
     page.gauge("hoard_node_ready", "1 if this node can serve clients, as in /ready.", ready);
-    let cluster_ready = u8::from(status::not_ready(core, &BTreeSet::new()).is_empty());
+    let cluster_ready = u8::from(problems.is_ready(Scope::Cluster));
     page.gauge(
         "hoard_cluster_ready",
         "1 if the cluster is complete and balanced, as this node sees it in /ready?cluster.",

@@ -36,7 +36,7 @@ pub(super) fn swapped_ports(map: &ClusterMap) -> Option<String> {
         count => format!(" and {count} more"),
     };
     Some(format!(
-        "Restart {name}{others} with --standalone: clients of {} see other keys than those of the standalone members.",
+        "{name}{others} must be restarted with --standalone: clients of {} see other keys than those of the standalone members",
         endpoints.listen
     ))
 }
@@ -50,8 +50,8 @@ mod tests {
     fn only_a_standalone_cluster_with_both_orders_of_ports_gets_a_warning() {
         let (standalone, sharded, chosen) = ((7379, 6379), (6379, 7379), (7001, 7002));
         for (database_0, ports, expected) in [
-            (Sharding::Unsharded, [standalone, chosen, sharded], Some("Restart n3")),
-            (Sharding::Unsharded, [sharded, standalone, sharded], Some("Restart n1 and 1 more")),
+            (Sharding::Unsharded, [standalone, chosen, sharded], Some("n3")),
+            (Sharding::Unsharded, [sharded, standalone, sharded], Some("n1 and 1 more")),
             (Sharding::Unsharded, [standalone, standalone, chosen], None),
             (Sharding::Unsharded, [sharded; 3], None),
             (Sharding::Sharded, [standalone, sharded, sharded], None),
@@ -63,7 +63,7 @@ mod tests {
                 member.endpoints.any_key.set_port(any_key);
             }
             let warning = swapped_ports(&map);
-            assert_eq!(warning.as_deref().and_then(|it| it.split(" with ").next()), expected);
+            assert_eq!(warning.as_deref().and_then(|it| it.split(" must ").next()), expected);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Risks in a cluster that still serves all requests: how close it is to an outage, and writes that do not reach their
 //! database.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -11,7 +11,6 @@ use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
 use crate::admin::status;
-use crate::admin::summary::QueueProblems;
 use crate::clock::WallClock as _;
 use crate::control::clock_step;
 use crate::control::health;
@@ -24,9 +23,12 @@ const STALLED_AFTER: Duration = Duration::from_secs(60);
 /// Minimum interval between two searches for problems of queues. Each visits all slots of this node.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Maximum number of queues that are named for one problem. Clients can create any number; `hoard queues` lists all.
+const QUEUES_COUNT_MAX: usize = 16;
+
 /// Time and result of the last search for problems of queues.
 #[derive(Default)]
-pub(crate) struct QueueSearch(Mutex<Option<(Instant, QueueProblems)>>);
+pub(crate) struct QueueSearch(Mutex<Option<(Instant, Vec<String>)>>);
 
 /// Number of further nodes that may fail, whichever they are, before some Raft group has no majority.
 pub(super) fn tolerated_failures(core: &AdminContext, map: &ClusterMap) -> usize {
@@ -94,29 +96,34 @@ pub(super) fn time_ahead(core: &AdminContext) -> Option<Duration> {
 }
 
 /// The problems of the queues in the replicas of this node.
-pub(super) fn queue_problems(core: &AdminContext) -> QueueProblems {
+pub(super) fn queue_problems(core: &AdminContext) -> Vec<String> {
     if core.partitions.memory.pending_bytes() == 0 {
-        return QueueProblems::default();
+        return Vec::new();
     }
     let (mut last, now) = (core.queue_search.0.lock(), Instant::now());
     last.take_if(|(at, _)| now - *at >= SEARCH_INTERVAL);
     last.get_or_insert_with(|| (now, search(core, now))).1.clone()
 }
 
-fn search(core: &AdminContext, now: Instant) -> QueueProblems {
-    let mut problems = QueueProblems::default();
+fn search(core: &AdminContext, now: Instant) -> Vec<String> {
+    let (mut ages, mut with_dead_letters) = (BTreeMap::<String, Duration>::new(), BTreeSet::new());
     for partition in core.partitions.routing.load().all_local() {
         let time = partition.time(now);
         for (name, queue) in queues::queues(&partition.store.lock(), time) {
-            let age_ms = queue.oldest_ms.map_or(0, |it| time.millis().saturating_sub(it));
-            let age = Duration::from_millis(age_ms);
-            if age >= problems.stalled.as_ref().map_or(STALLED_AFTER, |&(_, oldest)| oldest) {
-                problems.stalled = Some((name.clone(), age));
-            }
             if queue.dead_letters_count > 0 {
-                problems.with_dead_letters.get_or_insert(name);
+                with_dead_letters.insert(format!("the queue {name} has dead letters"));
             }
+            let age_ms = queue.oldest_ms.map_or(0, |it| time.millis().saturating_sub(it));
+            let oldest = ages.entry(name).or_default();
+            *oldest = Duration::from_millis(age_ms).max(*oldest);
         }
     }
-    problems
+    let stalled = ages.iter().filter(|&(_, &age)| age >= STALLED_AFTER).map(|(name, age)| {
+        let minutes = age.as_secs() / 60;
+        format!("the queue {name} has a write that has waited {minutes} min for its database")
+    });
+    stalled
+        .take(QUEUES_COUNT_MAX)
+        .chain(with_dead_letters.into_iter().take(QUEUES_COUNT_MAX))
+        .collect()
 }

@@ -1,36 +1,29 @@
 //! Status of this node and the cluster, for operators.
 
-mod completeness;
-
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use scatterhoard_api as api;
-use scatterhoard_cluster::LinkFault;
 use scatterhoard_replication::RaftReplica;
 use scatterhoard_ring::{
     ClusterMap, Feature, GroupId, LeaderReport, Member, MemberState, NodeId, PartitionId,
-    PersistenceMode, Placement,
 };
 use scatterhoard_store::UnixMillis;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use self::completeness::leaving_members;
-pub(crate) use self::completeness::{has_quorum, not_ready, too_few_members};
 use crate::admin::availability::Availability;
 use crate::admin::balance;
 use crate::admin::compression;
 use crate::admin::context::AdminContext;
 use crate::admin::database_usage;
 use crate::admin::hit_ratio;
-use crate::admin::links;
 use crate::admin::mode;
 use crate::admin::partitioning;
 use crate::admin::persistence;
+use crate::admin::problems::{Facts, Problems, Scope, leaving_members};
 use crate::admin::readiness;
 use crate::admin::replication;
 use crate::admin::risks::{self, Tolerance};
-use crate::admin::summary::{Facts, Summary};
 use crate::admin::versions;
 use crate::admin::zones;
 use crate::clock::WallClock as _;
@@ -38,22 +31,21 @@ use crate::control::health;
 use crate::partition::capacity;
 use crate::partition::replicas::LocalReplica;
 
-/// The status as this node sees it, for `hoard status` and other programs.
-pub(crate) fn local(core: &AdminContext) -> api::Status {
-    with_folders(core, Vec::new())
-}
+/// The reports of the members that have answered, by their names.
+pub(super) type Reports = BTreeMap<String, Vec<PartitionReport>>;
 
-/// As [`local`], with the data folders that members have reported.
-pub(super) fn with_folders(core: &AdminContext, mut folders: Vec<api::DataFolder>) -> api::Status {
+/// The status as this node sees it, with the problems in these reports.
+pub(super) fn describe(
+    core: &AdminContext,
+    reports: &Reports,
+    mut folders: Vec<api::DataFolder>,
+) -> api::Status {
     if folders.is_empty() {
         folders.extend(persistence::own_folder(core));
     }
     folders.sort_by_cached_key(|it| (it.member.len(), it.member.clone()));
     let map = core.member_map();
-    let reasons = match map {
-        Some(_) => not_ready(core, &BTreeSet::new()),
-        None => readiness::not_member(core),
-    };
+    let problems = all_problems(core, reports);
     let config = &core.shared.config;
     let socket = config.unixsocket.as_deref().and_then(|path| std::path::absolute(path).ok());
     api::Status {
@@ -62,27 +54,52 @@ pub(super) fn with_folders(core: &AdminContext, mut folders: Vec<api::DataFolder
         cluster: map.as_ref().map(|map| map.cluster.to_string()),
         node: core.shared.node.to_string(),
         name: core.shared.name.clone(),
-        details: map.map(|map| cluster_status(core, &map, &reasons, &folders)),
+        details: map.map(|map| cluster_status(core, &map, &problems, reports, &folders)),
         data_folders: folders,
-        not_ready: reasons,
+        not_ready: problems.reasons(Scope::Cluster),
+        problems: Some(problems.iter().cloned().collect()),
         copies: None,
     }
 }
 
-/// `reasons` are those from [`not_ready`].
+fn all_problems(core: &AdminContext, reports: &Reports) -> Problems {
+    let mut all = Problems::find(core);
+    let routes = core.partitions.routing.load();
+    let mut under_replicated = Vec::new();
+    for (member, reports) in reports.iter().filter(|(member, _)| **member != core.shared.name) {
+        for report in reports {
+            match report {
+                PartitionReport::Folder { data_folder } => all.add_reported_folder(data_folder),
+                PartitionReport::Member { problems, .. } => {
+                    problems.iter().for_each(|it| all.add_reported(member, it.clone()));
+                }
+                PartitionReport::Led(Some(it)) if it.under_replicated => {
+                    under_replicated.push(it.id)
+                }
+                PartitionReport::Led(_) | PartitionReport::Copying { .. } => {}
+            }
+        }
+    }
+    under_replicated.sort_unstable();
+    let is_remote = |&id: &u16| routes.local(PartitionId::new(id)).is_none();
+    all.add_under_replicated(under_replicated.into_iter().filter(is_remote));
+    all
+}
+
 fn cluster_status(
     core: &AdminContext,
     map: &ClusterMap,
-    reasons: &[String],
+    problems: &Problems,
+    reports: &Reports,
     folders: &[api::DataFolder],
 ) -> api::ClusterStatus {
     let name_of = |node: NodeId| map.members.get(&node).map(|member| member.name.clone());
     let routes = core.partitions.routing.load();
     let availability = readiness::observe(core, map);
     let leaders = leaders(core, map, &availability);
-    let facts = facts(core, map, &availability, reasons.to_vec(), folders);
-    let Summary { level, text, command } = facts.summary();
-    let since_ms = core.events.level_since().map(UnixMillis::millis);
+    let facts = facts(core, map, reports);
+    let mut summary = problems.summary(&facts);
+    summary.since_ms = core.events.level_since(summary.level).map(UnixMillis::millis);
     let lost_groups = core.control.recovery.lost_groups().into_iter();
     let tolerance = Tolerance::new(core, map);
     let describe = |id| {
@@ -102,14 +119,16 @@ fn cluster_status(
         standalone: Some(mode::is_standalone(map)),
         database_settings: Some(mode::database_settings(map)),
         wall_clock_ms: core.shared.wall.reading(Instant::now()).own.millis(),
-        summary: api::Summary { level, text, command, since_ms },
-        missing_replicas: Some(facts.missing_replicas),
+        summary,
+        missing_replicas: Some(
+            usize::from(map.settings.replicas).saturating_sub(map.active_count()),
+        ),
         tolerated_failures: Some(facts.tolerated_failures),
         replication: Some(replication::status(map)),
         hit_ratio_estimate: hit_ratio::estimate(core),
         zone_risk: zones::risk(map),
-        ready: reasons.is_empty(),
-        node_ready: readiness::not_ready(core).is_empty(),
+        ready: problems.is_ready(Scope::Cluster),
+        node_ready: problems.is_ready(Scope::Node),
         lost_groups: lost_groups
             .map(|(group, reason)| api::LostGroup { group: group.to_string(), reason })
             .collect(),
@@ -128,10 +147,9 @@ fn cluster_status(
     status
 }
 
-/// The state of the cluster in one sentence.
-pub(crate) fn summary(core: &AdminContext, map: &ClusterMap) -> Summary {
-    let (reasons, folder) = (not_ready(core, &BTreeSet::new()), persistence::own_folder(core));
-    facts(core, map, &readiness::observe(core, map), reasons, folder.as_slice()).summary()
+/// The summary of the problems that this node knows without asking others.
+pub(crate) fn summary(core: &AdminContext, map: &ClusterMap) -> api::Summary {
+    Problems::find(core).summary(&facts(core, map, &Reports::new()))
 }
 
 /// The known leaders. That of a starting partition is the planned one, until it is elected.
@@ -158,67 +176,24 @@ pub(crate) fn is_responsive(core: &AdminContext, node: NodeId) -> bool {
         || !core.control.recovery.has_seen(node)
 }
 
-/// Facts for the summary. `not_ready` are the reasons from [`not_ready`].
-fn facts(
-    core: &AdminContext,
-    map: &ClusterMap,
-    availability: &Availability,
-    not_ready: Vec<String>,
-    folders: &[api::DataFolder],
-) -> Facts {
-    let (view, slow) =
-        (core.partitions.views.borrow().clone(), health::slow_members(&core.control));
-    let now_ms = core.shared.wall.now().millis();
-    let names = |is: &dyn Fn(&Member) -> bool| {
-        let members = map.members.values().filter(|member| is(member));
-        members.map(|member| member.name.clone()).collect::<Vec<_>>()
+/// As [`is_responsive`], but also false for a member whose open connection has been silent for a second.
+pub(super) fn is_answering(core: &AdminContext, node: NodeId) -> bool {
+    node == core.shared.node
+        || is_responsive(core, node) && !core.shared.peers.is_unresponsive(node)
+}
+
+fn facts<'a>(core: &AdminContext, map: &'a ClusterMap, reports: &Reports) -> Facts<'a> {
+    let routes = core.partitions.routing.load();
+    let has_reported = |node| {
+        node == core.shared.node
+            || map.members.get(&node).is_some_and(|it| reports.contains_key(&it.name))
     };
-    let is_full =
-        |placement: &Placement| placement.nodes().any(|node| capacity::is_full(&view, node));
-    let full = map.partitions.values().filter(|partition| is_full(&partition.placement));
-    let active_count = map.active_count();
-    let serving = leaders(core, map, availability).into_iter().filter(|&(id, node)| {
-        node != core.shared.node || has_quorum(core, id) || availability.starting.contains(&id)
-    });
-    let failed_disks = health::members_with_failed_disks(&core.control);
-    let limiting = capacity::limiting_members(&view);
+    let mut leaders =
+        map.partitions.keys().filter_map(|&id| routes.leader_of(GroupId::Partition(id)));
     Facts {
-        members_count: map.members.len(),
-        partitions_count: map.partitions.len(),
-        replicas: usize::from(map.settings.replicas).min(active_count),
-        missing_replicas: usize::from(map.settings.replicas).saturating_sub(active_count),
+        map,
         tolerated_failures: risks::tolerated_failures(core, map),
-        queues: risks::queue_problems(core),
-        lost_groups: core
-            .control
-            .recovery
-            .lost_groups()
-            .iter()
-            .map(|(group, reason)| format!("{group} {reason}"))
-            .collect(),
-        leaderless_count: map.partitions.len() - serving.count(),
-        stalled_count: availability.stalled.len(),
-        too_few_members: too_few_members(map),
-        full_count: full.count(),
-        full_members: names(&|member| capacity::is_full(&view, member.node)),
-        broken_links: links::describe(core, map, LinkFault::Broken, &BTreeSet::new()),
-        blocked_udp: links::describe(core, map, LinkFault::NoUdp, &BTreeSet::new()),
-        swapped_ports: mode::swapped_ports(map),
-        failed_members: names(&|member| !is_responsive(core, member.node)),
-        failed_disks: names(&|member| failed_disks.contains(&member.node)),
-        time_ahead: risks::time_ahead(core),
-        has_only_clock: crate::control::clock_step::has_only_clock(&core.control),
-        missing_bytes: memory_missing(core),
-        less_compressing: names(&|member| limiting.contains(&member.node)),
-        dump_failure: core.shared.dump_failure.lock().clone().map(|it| it.reason),
-        protected_percent: (100 * core.partitions.memory.protected_bytes())
-            .checked_div(core.shared.settings.maxmemory())
-            .unwrap_or(0),
-        slow_members: names(&|member| slow.get(&member.node).is_some_and(|&since| since <= now_ms)),
-        leaving_members: names(&|member| member.state == MemberState::Leaving),
-        not_ready,
-        is_persistent: map.persistence.promised != PersistenceMode::Off,
-        folders: folders.to_vec(),
+        has_all_reports: leaders.all(has_reported),
     }
 }
 
@@ -317,13 +292,18 @@ pub(crate) enum PartitionReport {
     Copying { id: u16, copied_bytes: u64 },
     /// The folder with the files of all its partitions. Release 5078941 cannot read this.
     Folder { data_folder: api::DataFolder },
-    /// The member's evictions. Releases before cluster version 4 cannot read this.
-    Evictions { database_usage: Vec<api::DatabaseUsage> },
+    /// The member's evictions and own problems. Releases before cluster version 4 cannot read this. Later ones ignore
+    /// unknown fields, but an unknown variant makes them drop the whole report.
+    Member {
+        database_usage: Vec<api::DatabaseUsage>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        problems: Vec<api::Problem>,
+    },
     /// The member leads it. `None` if the cluster map does not have it.
     Led(Option<Box<api::Partition>>),
 }
 
-/// The partitions that this node leads, those that it is copying, its data folder, and its evictions.
+/// The partitions that this node leads, those that it is copying, its data folder, its evictions and its problems.
 pub(crate) fn partition_reports(core: &AdminContext) -> Vec<PartitionReport> {
     let Some(map) = core.member_map() else { return Vec::new() };
     let routes = core.partitions.routing.load();
@@ -338,11 +318,11 @@ pub(crate) fn partition_reports(core: &AdminContext) -> Vec<PartitionReport> {
     let folder =
         persistence::own_folder(core).filter(|_| map.versions.allows(Feature::Persistence));
     let folder = folder.map(|data_folder| PartitionReport::Folder { data_folder });
-    let evictions = map
-        .versions
-        .allows(Feature::DatabaseSettings)
-        .then(|| PartitionReport::Evictions { database_usage: database_usage::local(core, &map) });
-    led.map(PartitionReport::Led).chain(copies).chain(folder).chain(evictions).collect()
+    let member = map.versions.allows(Feature::DatabaseSettings).then(|| PartitionReport::Member {
+        database_usage: database_usage::local(core, &map),
+        problems: Problems::own(core).iter().cloned().collect(),
+    });
+    led.map(PartitionReport::Led).chain(copies).chain(folder).chain(member).collect()
 }
 
 fn partition(

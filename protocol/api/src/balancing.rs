@@ -20,6 +20,19 @@ pub struct Partitioning {
     pub reshapes: Vec<Reshape>,
 }
 
+impl Partitioning {
+    /// Below this number of ids, operators are warned: two changes to the maximum number of partitions may use them up.
+    const IDS_LOW: usize = 4096;
+
+    /// A warning if few partition ids are left.
+    pub fn ids_warning(&self) -> Option<String> {
+        let left = self.ids_left;
+        (left < Self::IDS_LOW).then(|| {
+            format!("only {left} partition ids are left: without them, partitions no longer split or merge")
+        })
+    }
+}
+
 /// A replacement of adjacent partitions by new ones with the same slots.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]

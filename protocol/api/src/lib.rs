@@ -38,7 +38,7 @@ pub use reports::{
 };
 pub use status::{
     ClusterStatus, Controller, DatabaseUsage, FailedReplica, LaggingFollower, Level, LostGroup,
-    Member, MemberState, Partition, ReplicaCopy, Replication, Scaling, Status, Summary,
+    Member, MemberState, Partition, Problem, ReplicaCopy, Replication, Scaling, Status, Summary,
     VersionStatus,
 };
 

@@ -82,6 +82,7 @@ fn parameter(parameter: Parameter) -> Value {
     let mut described = match parameter {
         P::ClusterReady
         | P::ClusterStatus
+        | P::Local
         | P::DryRun
         | P::Verbose
         | P::Startup

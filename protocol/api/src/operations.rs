@@ -104,6 +104,8 @@ pub enum Parameter {
     /// Asks all members: describes the partitions as their leaders see them, and adds `copies`, the bytes that each new
     /// replica has received.
     ClusterStatus,
+    /// Asks no other member, so the problems that only they know are missing. Otherwise the node waits up to 300 ms for them.
+    Local,
     /// Only samples after this time, in milliseconds since 1970.
     AfterMs,
     /// Name of a member.
@@ -137,7 +139,7 @@ pub enum Parameter {
     Partition,
     /// The mode of persistence.
     Mode,
-    /// Adds a line for each partition, with the further failures of nodes or disks that it survives.
+    /// Lists the problems even if the check succeeds. Adds a line for each partition, with the further failures of nodes or disks that it survives.
     Verbose,
     /// Replicas of each partition. Without it, the number stays.
     ReplicaCount,
@@ -160,6 +162,7 @@ impl Parameter {
     pub fn name(self) -> &'static str {
         match self {
             Self::ClusterReady | Self::ClusterStatus => "cluster",
+            Self::Local => "local",
             Self::Startup => "startup",
             Self::Except => "except",
             Self::AfterMs => "after_ms",
@@ -254,7 +257,7 @@ impl Operation {
         use Parameter as P;
         match self {
             Self::Ready => &[P::ClusterReady, P::Except, P::Verbose, P::Startup],
-            Self::Status => &[P::ClusterStatus],
+            Self::Status => &[P::ClusterStatus, P::Local],
             Self::History => &[P::AfterMs],
             Self::Drain | Self::NodeEnded => &[P::Node],
             Self::Key | Self::Value | Self::DeleteValue => &[P::Database, P::Key],

@@ -29,6 +29,10 @@ pub struct Status {
     /// The reasons against `ready`, or why the node is not a member yet.
     #[serde(default)]
     pub not_ready: Vec<String>,
+    /// All problems, the most severe first. Missing in earlier releases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "Vec<Problem>"))]
+    pub problems: Option<Vec<Problem>>,
     /// Bytes that new replicas have received. Only with `?cluster`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "Vec<ReplicaCopy>"))]
@@ -177,18 +181,40 @@ pub struct VersionStatus {
     pub text: String,
 }
 
-/// The state of the cluster in one sentence.
+/// The state of the cluster in a few sentences.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
 pub struct Summary {
-    /// Severity of the fact.
+    /// Severity of the worst problem.
     pub level: Level,
-    /// The most important fact, as a sentence.
+    /// The problems, or that there are none.
     pub text: String,
     /// A command that helps.
     pub command: Option<String>,
-    /// Time since when the level has not changed.
+    /// Time since when the level has not changed. Null if it is new, or due to the report of another member.
     pub since_ms: Option<u64>,
+    /// True if all leaders have answered, and no problem can make requests fail. Missing in earlier releases.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schemars(with = "bool"))]
+    pub all_served: Option<bool>,
+}
+
+/// A problem of the cluster or of a node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(schemars::JsonSchema))]
+pub struct Problem {
+    /// A word for programs, such as `lost_quorum` or `held_writes`. Later releases may add words.
+    pub kind: String,
+    /// `critical` if requests fail, otherwise `warning`.
+    pub level: Level,
+    /// The description for people. Its wording may change.
+    pub text: String,
+    /// A command that helps.
+    pub command: Option<String>,
+    /// True if it makes `/ready?cluster` and `hoard ready` fail at the node that answers.
+    pub affects_ready: bool,
+    /// True if it makes `/ready` fail at the node that answers.
+    pub affects_node_ready: bool,
 }
 
 /// State of the cluster, for colours and exit codes.
@@ -198,7 +224,7 @@ pub struct Summary {
 pub enum Level {
     /// All requests are served, and the cluster is complete.
     Ok,
-    /// All requests are served, but something needs attention or is being repaired.
+    /// No requests are known to fail, but something needs attention or is being repaired.
     Warning,
     /// Some requests fail.
     Critical,

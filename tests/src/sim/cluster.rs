@@ -581,8 +581,9 @@ impl Cluster {
 
     /// The sentence with which a node describes the health of the cluster.
     pub fn summary_of(&mut self, node: usize) -> String {
-        let status = self.statuses().into_iter().find(|(it, _)| *it == node);
-        status.map(|(_, status)| status.summary().to_owned()).unwrap_or_default()
+        let ip = self.host(node).ip;
+        let status = self.run(MONITOR_HOST, status::fetch_status_with_reports(ip));
+        status.map(|status| status.summary().to_owned()).unwrap_or_default()
     }
 
     /// Number of members in a node's cluster map.

@@ -32,10 +32,19 @@ pub(super) struct PartitionStatus {
     pub(super) generation: u64,
 }
 
-/// Requests the status of a node; `None` if it does not answer, or is not a member.
+/// Requests the status of a node; `None` if it does not answer, or is not a member. This causes no messages between
+/// nodes, which could hide a fault.
 pub(super) async fn fetch_status(node: IpAddr) -> Option<Status> {
-    let page =
-        timeout(TIMEOUT, get(SocketAddr::new(node, HTTP), "/api/status")).await.ok()?.ok()?;
+    fetch(node, "/api/status?local").await
+}
+
+/// As [`fetch_status`], but the node asks the other members for their problems, as it does for an operator.
+pub(super) async fn fetch_status_with_reports(node: IpAddr) -> Option<Status> {
+    fetch(node, "/api/status").await
+}
+
+async fn fetch(node: IpAddr, path: &str) -> Option<Status> {
+    let page = timeout(TIMEOUT, get(SocketAddr::new(node, HTTP), path)).await.ok()?.ok()?;
     let body = page.split_once("\r\n\r\n")?.1;
     let value: Value = serde_json::from_str(body).ok()?;
     (!value["cluster"].is_null()).then_some(Status(value))

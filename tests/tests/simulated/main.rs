@@ -45,6 +45,7 @@ mod sharded_database;
 mod slot_stats;
 mod slow;
 mod snapshots;
+mod status;
 mod tracking;
 mod transactions;
 mod transfers;

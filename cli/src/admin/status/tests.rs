@@ -63,6 +63,17 @@ p1 has lost its quorum: waits for c (127.0.0.1:17003)
 }
 
 #[test]
+fn the_list_of_a_node_replaces_the_derived_problems_and_stays_text() {
+    let problems = r#""problems": [
+      {"kind": "lost_quorum", "level": "critical", "text": "p1 waits", "command": "hoard recover",
+       "affects_ready": true, "affects_node_ready": false},
+      {"kind": "later", "level": "notice", "text": "a\nb", "affects_ready": false, "affects_node_ready": false}
+    ], "ready""#;
+    let lines = parse(&RESPONSE.replacen(r#""ready""#, problems, 1)).unwrap().render_problems();
+    assert_eq!(lines, "critical, not ready: p1 waits (try `hoard recover`)\nwarning: a\u{fffd}b\n");
+}
+
+#[test]
 fn the_estimated_hit_ratio_is_that_of_all_leaders() {
     let status = |name: &str, reads: u64, ratios: &[f64]| {
         let mut response: serde_json::Value = serde_json::from_str(RESPONSE).unwrap();

@@ -1,120 +1,68 @@
-//! Readiness of the cluster (`/ready?cluster`): the reasons why it is not complete and balanced.
+//! Differences between the cluster and its plan: the reasons why it is not complete and balanced.
 
 use std::collections::BTreeSet;
 
-use scatterhoard_cluster::LinkFault;
 use scatterhoard_replication::CommittedMembers;
 use scatterhoard_ring::{
     ClusterMap, GroupId, MemberState, NodeId, PartitionId, Placement, ReplicaId,
     controller_voters_count,
 };
 
-use super::leaders;
-use crate::admin::balance;
+use super::{Kind, Problems};
+use crate::admin::availability::Availability;
 use crate::admin::context::AdminContext;
-use crate::admin::links;
-use crate::admin::persistence;
-use crate::admin::readiness;
-use crate::admin::replication;
+use crate::admin::{balance, partitioning, replication, status};
 use crate::control::health;
 use crate::control::links::graph;
 
-/// Reasons why the cluster is not ready, as seen by this node; empty if it is ready. See
-/// [`readiness::not_ready`] for the readiness of this node to serve clients.
-///
-/// The cluster is ready if this node is a member, there are enough members for writes, every partition has a
-/// leader, all its planned voters and no old ones, no removed member is listed, and the members lead their
-/// shares. The moment of a reshape does not count.
-///
-/// Members in `ignored` are skipped: they may be disconnected, and still lack replicas that others substitute.
-pub(crate) fn not_ready(core: &AdminContext, ignored: &BTreeSet<NodeId>) -> Vec<String> {
-    let Some(map) = core.member_map() else {
-        return readiness::not_member(core);
-    };
-    if !map.members.contains_key(&core.shared.node) {
-        return vec!["this node is not in the cluster map".to_owned()];
-    }
-    let mut reasons = [persistence::loads(core), failed_replicas(core, &map)].concat();
-    if !core.shared.wall.is_synced() {
-        reasons.push(
-            "the clock of this node is not synchronized yet, so it opens no partition".to_owned(),
-        );
-    }
-    let active = map.members.values().filter(|member| member.state == MemberState::Active);
-    let active_count = active.clone().count();
-    let required = usize::from(map.settings.replicas).min(active_count);
-    reasons.extend(too_few_members(&map));
-    reasons.extend(controller_problem(core, &map, active_count, ignored));
+/// The cluster is complete if every partition has its planned leader, all its planned voters and no old ones, no removed
+/// member is listed, and the members lead their shares. The moment of a reshape does not count.
+pub(super) fn check(
+    core: &AdminContext,
+    map: &ClusterMap,
+    availability: &Availability,
+    ignored: &BTreeSet<NodeId>,
+    problems: &mut Problems,
+) {
+    let required = usize::from(map.settings.replicas).min(map.active_count());
     // Slow members do not lead. Unless they are a minority, leaders stay where they are. Broken links
     // override the plan.
     let slow = health::slow_members(&core.control);
-    let follows_plan = graph(&core.control, &map).is_complete();
-    let is_healthy = |node| follows_plan && !slow.contains_key(&node) && !ignored.contains(&node);
-    let healthy = active.filter(|member| is_healthy(member.node));
-    let healthy = healthy.map(|member| member.node).collect();
-    let availability = readiness::observe(core, &map);
+    let follows_plan = graph(&core.control, map).is_complete();
+    let may_lead = |node: &NodeId| follows_plan && !slow.contains_key(node);
+    let leaders = status::leaders(core, map, availability);
+    let mut states = Vec::new();
     for (&id, partition) in &map.partitions {
-        let is_running = !availability.starting.contains(&id);
-        let planned = partition.placement.leader_node().filter(|_| follows_plan);
-        reasons.extend(is_running.then(|| leader_problem(core, &map, id, planned)).flatten());
-        reasons.extend(placement_problems(&map, id, partition, required));
-        reasons.extend(is_running.then(|| partition_mismatch(core, &map, id, ignored)).flatten());
-    }
-    reasons.extend(availability.stalled.iter().map(readiness::stalled_text));
-    // The information about other nodes is as old as their last message. A connection closes when its process
-    // ends, long before gossip detects this. And if a node ends without any contact with this one, it may
-    // have made decisions that no other node knows.
-    for member in map.members.values() {
-        let is_connected = || {
-            core.shared.peers.is_connected(member.node)
-                && core.control.recovery.has_seen(member.node)
-        };
-        if member.node != core.shared.node && !ignored.contains(&member.node) && !is_connected() {
-            reasons.push(format!("{} is not connected", member.name));
+        let mut found = placement_problems(map, &partition.placement, required);
+        if !availability.starting.contains(&id) {
+            found.extend(partition_mismatch(core, map, id, ignored));
+            if let Some(planned) = partition.placement.leader_node().filter(may_lead)
+                && leaders.get(&id).is_some_and(|&it| it != planned)
+            {
+                let successor = map.members.get(&planned).map_or("nobody", |it| &it.name);
+                found.push(format!("transfers its leadership to {successor}"));
+            }
         }
+        states.extend(found.into_iter().map(|state| (id, state)));
     }
-    reasons.extend(reported_faults(core, &map, ignored));
-    reasons.extend(removed_members(core, &map, ignored));
-    reasons.extend(readiness::held_writes(core, &map));
-    for addr in core.control.founders.missing(&map) {
+    problems.add_each(Kind::Incomplete, states);
+
+    let mut reasons = Vec::from_iter(controller_problem(core, map, map.active_count(), ignored));
+    reasons.extend(removed_members(core, map, ignored));
+    for addr in core.control.founders.missing(map) {
         reasons.push(format!("{addr} has agreed to create the cluster, and has not joined yet"));
-    }
-    for (group, reason) in core.control.recovery.lost_groups() {
-        reasons.push(format!("{group} has lost its quorum and {reason}"));
     }
     if map.persistence.promised != map.persistence.mode {
         reasons.push(format!("persistence is changing to {}", map.persistence.mode));
     }
-    reasons.extend(replication::minimum_problem(&map));
-    reasons.extend(balance::count_problem(&map));
-    reasons.extend(balance::leaders_problem(&map, &leaders(core, &map, &availability), &healthy));
-    reasons
-}
-
-/// The faults of disks and links that members report in gossip.
-fn reported_faults(
-    core: &AdminContext,
-    map: &ClusterMap,
-    ignored: &BTreeSet<NodeId>,
-) -> Vec<String> {
-    let failed_disks = &health::members_with_failed_disks(&core.control) - ignored;
-    let members = failed_disks.iter().filter_map(|node| map.members.get(node));
-    let disks = members.map(|member| format!("the disk of {} fails or hangs", member.name));
-    let faults = [LinkFault::Broken, LinkFault::Recovering].into_iter();
-    disks.chain(faults.filter_map(|fault| links::describe(core, map, fault, ignored))).collect()
-}
-
-/// Reason why writes are rejected, if there are too few nodes for them. A leaving node counts while it has
-/// replicas.
-pub(crate) fn too_few_members(map: &ClusterMap) -> Option<String> {
-    let serving = map.members.values().filter(|member| match member.state {
-        MemberState::Active => true,
-        MemberState::Leaving => map.replicas_on(member.node).next().is_some(),
-    });
-    let (count, needed) = (serving.count(), usize::from(map.settings.replicas_min));
-    (count < needed).then(|| {
-        format!("writes are refused: {count} of the {needed} nodes that --min-replicas asks for")
-    })
+    reasons.extend(replication::minimum_problem(map));
+    reasons.extend(balance::count_problem(map));
+    let active =
+        map.members.values().filter(|it| it.state == MemberState::Active).map(|it| it.node);
+    let healthy = active.filter(|node| may_lead(node) && !ignored.contains(node)).collect();
+    reasons.extend(balance::leaders_problem(map, &leaders, &healthy));
+    problems.extend(Kind::Incomplete, reasons);
+    problems.extend(Kind::PartitionIds, partitioning::status(map).ids_warning());
 }
 
 /// The removed members that the map still lists. A recovery counts each as an absent node, even if all its replicas were
@@ -203,82 +151,27 @@ fn is_fully_replicated(
         && members.learners.is_subset(&planned)
 }
 
-/// A problem with the leader of a partition, if there is one.
-fn leader_problem(
-    core: &AdminContext,
-    map: &ClusterMap,
-    id: PartitionId,
-    planned: Option<NodeId>,
-) -> Option<String> {
-    match core.partitions.routing.load().leader_of(GroupId::Partition(id)) {
-        Some(node) if node == core.shared.node && !has_quorum(core, id) => {
-            Some(format!("partition {id} has a leader on this node, but no quorum"))
-        }
-        Some(node) => {
-            // A node that is slow, or has released its leaderships, gets none.
-            let is_expected = |planned: &NodeId| {
-                *planned != node && !health::slow_members(&core.control).contains_key(planned)
-            };
-            let successor = planned.filter(is_expected)?;
-            let successor = map.members.get(&successor).map_or("nobody", |it| &it.name);
-            Some(format!("the leadership of partition {id} is being transferred to {successor}"))
-        }
-        None => Some(format!("partition {id} has no known leader")),
-    }
-}
-
-/// Problems with the planned replicas of a partition.
-fn placement_problems(
-    map: &ClusterMap,
-    id: PartitionId,
-    partition: &scatterhoard_ring::Partition,
-    required: usize,
-) -> Vec<String> {
-    let mut reasons = Vec::new();
-    let placed = partition.placement.replicas.len();
+/// Problems with the planned replicas of a partition, each as the rest of a sentence about it.
+fn placement_problems(map: &ClusterMap, placement: &Placement, required: usize) -> Vec<String> {
+    let mut states = Vec::new();
+    let placed = placement.replicas.len();
     if placed < required {
-        reasons.push(format!("partition {id} is placed on {placed} of {required} nodes"));
+        states.push(format!("is placed on {placed} of {required} nodes"));
     } else if placed > map.settings.replicas.into() {
-        reasons
-            .push(format!("partition {id} is placed on {placed} nodes, and needs only {required}"));
+        states.push(format!("is placed on {placed} nodes, and needs only {required}"));
     }
-    for name in leaving_members(map, &partition.placement) {
-        reasons.push(format!(
-            "{name} is leaving, and no other node has room for its replica of partition {id}"
-        ));
+    for name in leaving_members(map, placement) {
+        states
+            .push(format!("keeps its replica on {name}, which is leaving: no other node has room"));
     }
-    reasons
+    states
 }
 
 /// The leaving members that keep their replica, because no other member can take it over.
-pub(super) fn leaving_members(map: &ClusterMap, placement: &Placement) -> Vec<String> {
+pub(in crate::admin) fn leaving_members(map: &ClusterMap, placement: &Placement) -> Vec<String> {
     let members = placement.nodes().filter_map(|node| map.members.get(&node));
     let leaving = members.filter(|member| member.state == MemberState::Leaving);
     leaving.map(|member| member.name.clone()).collect()
-}
-
-/// Failed or retired replicas here that the cluster map still contains.
-fn failed_replicas(core: &AdminContext, map: &ClusterMap) -> Vec<String> {
-    let failed = core.partitions.replicas.stopped().into_iter();
-    let assigned = failed.filter(|local| {
-        let spec = local.group.spec();
-        map.replicas_on(core.shared.node).any(|(_, _, replica)| replica == spec.replica)
-    });
-    assigned
-        .map(|local| {
-            let group = local.group.spec().group;
-            match local.group.failure() {
-                Some(_) => format!("the Raft core of the replica of {group} on this node failed"),
-                None => format!("the replica of {group} on this node has retired for a recovery"),
-            }
-        })
-        .collect()
-}
-
-/// Returns true if the leading replica here has had recent contact with a quorum.
-pub(crate) fn has_quorum(core: &AdminContext, id: PartitionId) -> bool {
-    let routes = core.partitions.routing.load();
-    routes.local(id).is_some_and(|partition| partition.group.leader_report().is_some())
 }
 
 /// Difference between the cluster map and a partition's membership, as a replica here knows it.
@@ -294,11 +187,11 @@ fn partition_mismatch(
         Some(partition) => partition.group.members(),
         None => {
             let missing = placement.replica_on(core.shared.node).is_some();
-            return missing.then(|| format!("partition {id} is not open on this node yet"));
+            return missing.then(|| "is not open on this node yet".to_owned());
         }
     };
     membership_mismatch(core, &members, placement, ignored)
-        .map(|mismatch| format!("partition {id} has {mismatch}"))
+        .map(|mismatch| format!("has {mismatch}"))
 }
 
 #[cfg(test)]
