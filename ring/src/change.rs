@@ -375,6 +375,9 @@ impl ClusterMap {
         }
         next.cancel_disturbed_reshapes();
         next.update_records(self);
+        if change.is_binding() {
+            next.extend_history(next.epoch);
+        }
         next.check()?;
         *self = next;
         Ok(())

@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::change::allocate_replica_id;
 use crate::codec::socket_addr;
 use crate::{
-    ClusterId, Database, DatabaseSettings, Epoch, Generation, GroupId, InvariantError, NodeId,
-    PartitionId, Partitioning, Persistence, RecoveryRecords, ReplicaId, Slot, SlotRange, Versions,
+    ClusterId, Database, DatabaseSettings, Epoch, Generation, GroupId, History, InvariantError,
+    NodeId, PartitionId, Partitioning, Persistence, RecoveryRecords, ReplicaId, Slot, SlotRange,
+    Versions,
 };
 
 /// Maximum number of partitions. Idle groups cost heartbeats, and every replication round has a fixed cost,
@@ -64,6 +65,8 @@ pub struct ClusterMap {
     pub recovery: RecoveryRecords,
     /// The settings of the databases.
     pub databases: DatabaseSettings,
+    /// The generations of the controller.
+    pub history: History,
     pub(crate) next_replica: ReplicaId,
     /// First slot and id of each partition of the sharded database, in slot order.
     partition_starts: Vec<(Slot, PartitionId)>,
@@ -363,7 +366,7 @@ impl ClusterMap {
         let next_replica = ReplicaId::new(u64::from(partitions) + 2);
         let partitions: BTreeMap<_, _> =
             (0..partitions).map(partition).collect::<Result<_, _>>()?;
-        let map = Self {
+        let mut map = Self {
             cluster,
             epoch,
             versions: Versions::at(bootstrap_node.build().version_max),
@@ -380,9 +383,11 @@ impl ClusterMap {
             master: None,
             recovery: RecoveryRecords::default(),
             databases: DatabaseSettings::default(),
+            history: History::default(),
             next_replica,
             partition_starts: Vec::new(),
         };
+        map.extend_history(epoch);
         map.checked()
     }
 
@@ -406,7 +411,7 @@ impl ClusterMap {
         if !self.members.contains_key(&survivor) {
             return Err(InvariantError::UnknownNode(GroupId::Controller));
         }
-        self.begin_generation(index)?.with_sole_controller(survivor)
+        self.begin_generation(index)?.with_sole_controller(survivor, self.epoch)
     }
 
     /// This map in the controller's next generation, without a change of any placement.
@@ -423,10 +428,16 @@ impl ClusterMap {
         Ok(map)
     }
 
-    pub(crate) fn with_sole_controller(mut self, node: NodeId) -> Result<Self, InvariantError> {
+    /// Completes the first map of a generation, which follows the map with the epoch `from`.
+    pub(crate) fn with_sole_controller(
+        mut self,
+        node: NodeId,
+        from: Epoch,
+    ) -> Result<Self, InvariantError> {
         let replica = Replica { id: allocate_replica_id(&mut self.next_replica), node };
         self.controller =
             Placement { leader: None, ..Placement::single_replica(replica, self.epoch) };
+        self.extend_history(from);
         self.checked()
     }
 
@@ -449,6 +460,7 @@ impl ClusterMap {
             master,
             recovery,
             databases,
+            history,
             next_replica,
         } = parts;
         Self {
@@ -468,6 +480,7 @@ impl ClusterMap {
             master,
             recovery,
             databases,
+            history,
             next_replica,
             partition_starts: Vec::new(),
         }
@@ -592,6 +605,7 @@ pub(crate) struct Parts {
     pub(crate) master: Option<NodeId>,
     pub(crate) recovery: RecoveryRecords,
     pub(crate) databases: DatabaseSettings,
+    pub(crate) history: History,
     pub(crate) next_replica: ReplicaId,
 }
 
@@ -661,6 +675,7 @@ mod tests {
         let partitions = with_ranges.collect();
         let parts = Parts {
             partitioning: None,
+            history: History::default(),
             master: None,
             recovery: RecoveryRecords::default(),
             databases: DatabaseSettings::default(),

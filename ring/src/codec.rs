@@ -13,8 +13,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use crate::cluster_map::Parts;
 use crate::{
     ClusterId, ClusterMap, ClusterSettings, ClusterVersion, DatabaseSettings, Epoch, Feature,
-    Generation, Libraries, MapChange, Member, NodeId, Partition, PartitionId, Partitioning,
-    Persistence, Placement, RecoveryRecords, RemovedMember, ReplicaId, UserRules, Versions,
+    Generation, History, Libraries, MapChange, Member, NodeId, Partition, PartitionId,
+    Partitioning, Persistence, Placement, RecoveryRecords, RemovedMember, ReplicaId, UserRules,
+    Versions,
 };
 
 impl Versioned for ClusterMap {
@@ -73,7 +74,7 @@ impl MapChange {
 
 /// Start of a map that requires more than the first cluster version. Its versions and later fields follow, then
 /// the first form, which starts with the cluster id. No cluster has this id, so both forms can stand in any message.
-/// The fields of versions 3 and 4 come last, while these are active.
+/// The fields of versions 3 to 5 come last, while these are active.
 const VERSIONS_FOLLOW: ClusterId = ClusterId::new(0);
 
 /// Precedes the versions of a map with [`Persistence::is_importing`]. No cluster has this version.
@@ -97,6 +98,7 @@ struct EncodedMap {
 struct LaterFields {
     version_3: (Option<u8>, Option<NodeId>),
     version_4: (RecoveryRecords, DatabaseSettings),
+    version_5: History,
 }
 
 impl From<&ClusterMap> for EncodedMap {
@@ -143,6 +145,7 @@ impl EncodedMap {
             master,
             recovery,
             databases,
+            history: later.version_5,
             next_replica: self.next_replica,
         };
         ClusterMap::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))
@@ -168,10 +171,12 @@ impl Serialize for ClusterMap {
             let is_importing = self.persistence.is_importing;
             let has_later_fields = self.versions.allows(Feature::ReplicaChanges);
             let has_records = self.versions.allows(Feature::RecoveryRecords);
+            let has_history = self.versions.allows(Feature::Ancestry);
             let length = 2
                 + usize::from(is_importing)
                 + usize::from(has_later_fields)
-                + usize::from(has_records);
+                + usize::from(has_records)
+                + usize::from(has_history);
             let mut tuple = serializer.serialize_tuple(length)?;
             tuple.serialize_element(&VERSIONS_FOLLOW)?;
             if is_importing {
@@ -184,6 +189,9 @@ impl Serialize for ClusterMap {
             if has_records {
                 tuple.serialize_element(&(&self.recovery, self.databases))?;
             }
+            if has_history {
+                tuple.serialize_element(&self.history)?;
+            }
             tuple.end()
         }
     }
@@ -192,7 +200,7 @@ impl Serialize for ClusterMap {
 impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The length of the longest form. bincode does not write it, and reads only the elements that are requested.
-        deserializer.deserialize_tuple(10, MapVisitor)
+        deserializer.deserialize_tuple(11, MapVisitor)
     }
 }
 
@@ -230,6 +238,9 @@ impl<'de> Visitor<'de> for MapVisitor {
         }
         if versions.allows(Feature::RecoveryRecords) {
             later.version_4 = next_field(&mut fields)?;
+        }
+        if versions.allows(Feature::Ancestry) {
+            later.version_5 = next_field(&mut fields)?;
         }
         rest.into_map(cluster, versions, partitioning, settings, later).map_err(A::Error::custom)
     }

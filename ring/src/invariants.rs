@@ -138,6 +138,7 @@ impl ClusterMap {
         self.check_partitioning()?;
         self.check_persistence()?;
         self.check_records()?;
+        self.check_history()?;
         self.check_databases()?;
         require(Libraries::can_hold(&self.libraries.sources), || InvariantError::Libraries)?;
         let can_hold_users = match self.versions.allows(Feature::Users) {

@@ -9,6 +9,7 @@ mod databases;
 mod fixture;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+mod history;
 mod invariants;
 mod persistence;
 mod plan;
@@ -25,6 +26,10 @@ pub use cluster_map::{
     Partition, Placement, REPLICAS_MAX, RemovedMember, Replica, Sharding, UserRules,
 };
 pub use databases::{DatabaseChange, DatabaseSet, DatabaseSettings, InvalidDatabaseSet};
+pub use history::{
+    Ancestor, Company, GenerationId, GivenUp, History, Meeting, MeetingAction, Place, Role, Side,
+    StartAction, StartFacts, meet, start,
+};
 pub use invariants::{
     HOSTNAME_BYTES_MAX, InvariantError, LABEL_BYTES_MAX, MEMBERS_MAX, is_hostname,
 };

@@ -164,7 +164,7 @@ impl ClusterMap {
         map.update_records(self);
         map.cluster = start.cluster;
         map.persistence.time_ms_min = map.persistence.time_ms_min.max(start.time_ceiling_ms);
-        Ok(map.with_sole_controller(start.member.node)?)
+        Ok(map.with_sole_controller(start.member.node, self.epoch)?)
     }
 
     /// The members that prevent persistence.

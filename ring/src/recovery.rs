@@ -695,7 +695,12 @@ impl<'a> Case<'a> {
         let is_known = |node| self.knows_decisions_of(parts.first().map(|it| it.0), node);
         let unwitnessed =
             voters().filter(|&node| unwitnessed.contains(&node) && !is_known(node)).min();
-        let ahead = voters().filter(|&node| self.has_later_epoch(node) && !is_known(node)).min();
+        // A forgotten change may have made any member a voter.
+        let noted = self.evidence.binding.keys().copied().filter(|&node| self.map.lists(node));
+        let ahead = voters()
+            .chain(noted)
+            .filter(|&node| self.has_later_epoch(node) && !is_known(node))
+            .min();
         let reason = ahead.map(Reason::Ahead).or(unwitnessed.map(Reason::Unwitnessed));
         reason.filter(|_| self.group == GroupId::Controller)
     }

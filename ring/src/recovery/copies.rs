@@ -101,7 +101,7 @@ impl ClusterMap {
                 id.database().is_sharded()
                     && self.slots_of(group).is_some_and(|slots| slots.overlaps(copy.slots))
             }
-            (own, _) => own == group,
+            (own, _) => own == group && !self.is_from_fork(copy),
         }
     }
 }

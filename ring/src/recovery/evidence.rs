@@ -87,6 +87,11 @@ pub struct Evidence {
     pub unwitnessed: BTreeSet<NodeId>,
     /// The nodes that answered with the last positions of their predecessors. They take part in a ballot.
     pub last_positions: BTreeMap<NodeId, LastPositions>,
+    /// For ended processes with last positions, from cluster version 5 on: they have acknowledged no later
+    /// [binding](crate::MapChange::is_binding) change.
+    pub binding: BTreeMap<NodeId, Epoch>,
+    /// Processes whose folders record a clean stop, from cluster version 5 on.
+    pub stopped: BTreeSet<NodeId>,
     /// True if the folder of the [tie-breaker](crate::RecoveryRecords::tie_breaker) takes part in a ballot.
     pub has_tie_breaker: bool,
     /// The node that may have recovered the controller with the promise of this one.
@@ -117,7 +122,8 @@ impl Evidence {
             folders.next().filter(|_| folders.next().is_none()).is_some_and(|folder| {
                 let files =
                     || folder.copies.iter().filter(|it| placed.contains(&it.replica.replica));
-                files().all(|it| it.is_final) && (placed.is_empty() || files().next().is_some())
+                let has_stopped = placed.is_empty() || self.stopped.contains(&member);
+                files().all(|it| it.is_final) && (has_stopped || files().next().is_some())
             })
         })
     }

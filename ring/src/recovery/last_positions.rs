@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Case, CopyInfo, LogPosition};
+use super::{Case, CopyInfo, Evidence, LogPosition};
 use crate::{ClusterId, Epoch, Generation, GroupId, NodeId};
 
 /// Upper bounds for all that a process has acknowledged.
@@ -54,12 +54,11 @@ impl Case<'_> {
 
     /// No witness outweighs this: A is cut off, B and C create a generation and restart, and A would create it again.
     pub(super) fn has_later_epoch(&self, node: NodeId) -> bool {
-        !self.evidence.given_up.contains(&node)
-            && self
-                .evidence
-                .last_positions
-                .values()
-                .any(|it| it.node == node && it.epoch > self.map.epoch)
+        let Evidence { given_up, last_positions, binding, .. } = self.evidence;
+        let is_ahead =
+            |it: &LastPositions| *binding.get(&node).unwrap_or(&it.epoch) > self.map.epoch;
+        !given_up.contains(&node)
+            && last_positions.values().any(|it| it.node == node && is_ahead(it))
     }
 
     /// Returns true if the map or the copy has every decision of an ended voter of the controller.

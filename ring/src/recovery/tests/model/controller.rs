@@ -19,6 +19,7 @@ enum Mistake {
     PromiseEndsWithProcess,
     AbsentCandidateIsIgnored,
     TieBreakerIsNotAsked,
+    BindingIsNotNoted,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -26,6 +27,7 @@ enum Violation {
     CreatedTwice,
     EntryLost,
     NeverRecoversWithoutOne,
+    WaitsForForgettableEntry,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -59,6 +61,8 @@ struct State {
 struct World {
     map: ClusterMap,
     mistake: Option<Mistake>,
+    /// The kind of the entry, if the last positions have it. One that is not binding may end with all its processes.
+    is_binding: Option<bool>,
 }
 
 fn in_set(bits: u8) -> impl Iterator<Item = usize> + Clone {
@@ -79,7 +83,7 @@ impl World {
         map.members.values_mut().for_each(|it| it.version = "0.1.3+v1-4.disk".to_owned());
         map.versions = Versions::at(ClusterVersion::new(4));
         apply_change(&mut map, set_placement(GroupId::Controller, &[1, 2, 3], None));
-        Self { map: map.with_persistence(mode).unwrap(), mistake }
+        Self { map: map.with_persistence(mode).unwrap(), mistake, is_binding: None }
     }
 
     fn with_tie_breaker(mistake: Option<Mistake>) -> Self {
@@ -94,10 +98,19 @@ impl World {
         let mut recovers_without_one = false;
         while let Some(state) = open.pop() {
             let creators = || state.machines.iter().filter(|it| it.has_created);
+            let may_forget =
+                self.is_binding == Some(false) && state.machines.iter().all(|it| !it.has_entry);
+            let is_fresh = |it: &Machine| it.candidates_bits == 0 && !it.has_lost_promise;
             if creators().count() > 1 {
                 return Err(Violation::CreatedTwice);
-            } else if state.is_committed && creators().any(|it| !it.has_entry) {
+            } else if state.is_committed && creators().any(|it| !it.has_entry) && !may_forget {
                 return Err(Violation::EntryLost);
+            } else if state.is_committed
+                && may_forget
+                && state.machines.iter().all(is_fresh)
+                && self.collect(state, 7).is_empty()
+            {
+                return Err(Violation::WaitsForForgettableEntry);
             }
             recovers_without_one |=
                 creators().count() == 1 && state.machines[0] == Machine::default();
@@ -211,6 +224,10 @@ impl World {
                 promised: Generation::new(if machine.has_lost_promise { 2 } else { 0 }),
             };
             evidence.unwitnessed.extend(machine.has_lost_promise.then_some(first));
+            evidence.binding.extend(self.is_binding.map(|is_binding| {
+                let is_noted = is_binding && self.mistake != Some(Mistake::BindingIsNotNoted);
+                (first, if is_noted { last.epoch } else { self.map.epoch })
+            }));
             evidence.last_positions.insert(current, last);
         }
     }
@@ -258,4 +275,12 @@ fn each_rule_of_the_ballot_and_of_the_files_is_needed() {
     }
     let world = World::with_tie_breaker(Some(Mistake::TieBreakerIsNotAsked));
     assert_eq!(world.search(), Err(Violation::CreatedTwice));
+}
+
+#[test]
+fn without_folders_only_a_binding_entry_is_waited_for() {
+    let search = |is_binding, mistake| World { is_binding, ..World::new(Off, mistake) }.search();
+    assert_eq!(search(Some(false), None), Ok(()));
+    assert_eq!(search(Some(true), None), Ok(()));
+    assert_eq!(search(Some(true), Some(Mistake::BindingIsNotNoted)), Err(Violation::EntryLost));
 }
