@@ -33,6 +33,8 @@ const REPLACE_DELAY: Duration = Duration::from_millis(20);
 /// Outbound connection to one peer, for one connection class.
 pub(crate) struct Outbound {
     key: LinkKey,
+    /// If true, the handshake names no cluster, so that a member of any cluster accepts it.
+    pub(crate) omits_cluster: bool,
     queue_bytes_max: usize,
     message_bytes_max: usize,
     state: Mutex<State>,
@@ -78,6 +80,7 @@ impl Outbound {
         };
         Self {
             key,
+            omits_cluster: false,
             queue_bytes_max,
             message_bytes_max: limits.message_bytes_max,
             state: Mutex::default(),
@@ -259,7 +262,10 @@ impl Outbound {
         let connected = connected.unwrap_or_else(|_| Err(timed_out()));
         shared.record_connect(self.key.addr, &connected);
         let mut stream = connected.map_err(|error| unsent(&error.to_string()))?;
-        let own = shared.hello();
+        let mut own = shared.hello();
+        if self.omits_cluster {
+            own.cluster = scatterhoard_ring::ClusterId::new(0);
+        }
         let target = DialTarget { node: self.key.node, class: self.key.class };
         let handshake = async {
             let peer =

@@ -183,7 +183,31 @@ impl Peers {
         deadline: Instant,
     ) -> impl Future<Output = Result<Bytes, RpcError>> + Send + 'static + use<> {
         let key = LinkKey { node: to.node, addr: to.addr, class: ConnectionClass::Control };
-        let outbound = Arc::new(Outbound::new(key, &self.0));
+        self.call_and_close(Outbound::new(key, &self.0), kind, body, deadline)
+    }
+
+    /// As [`Self::call_once`], to the process at this address, even if it is a member of another cluster.
+    pub fn call_any_cluster(
+        &self,
+        addr: SocketAddr,
+        kind: u8,
+        body: Bytes,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Bytes, RpcError>> + Send + 'static + use<> {
+        let key = LinkKey { node: NodeId::new(0), addr, class: ConnectionClass::Control };
+        let mut outbound = Outbound::new(key, &self.0);
+        outbound.omits_cluster = true;
+        self.call_and_close(outbound, kind, body, deadline)
+    }
+
+    fn call_and_close(
+        &self,
+        outbound: Outbound,
+        kind: u8,
+        body: Bytes,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Bytes, RpcError>> + Send + 'static + use<> {
+        let outbound = Arc::new(outbound);
         let connection = outbound.close_on_drop();
         let pending = outbound.call(&self.0, kind, body);
         async move {
