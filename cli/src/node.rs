@@ -188,6 +188,9 @@ async fn serve_as_member(node: &Node, config: &Config, stop: &mut Stop) -> anyho
         () = requested_leave => finish(node, async {}, stop).await.map(Ending::Break),
         () = removal => {
             node.shutdown().await;
+            if let Some(reason) = node.fork_reason() {
+                anyhow::bail!("removed from the cluster: {reason}");
+            }
             if let Some(config) = node.config_to_rejoin(config.clone()) {
                 warn!("the cluster has replaced this node while it was unreachable; joining again");
                 return Ok(Ending::Continue(config));

@@ -34,6 +34,7 @@ use crate::control::conf_record;
 use crate::control::context::ControlContext;
 use crate::control::controller;
 use crate::control::failed_replicas;
+use crate::control::forks;
 use crate::control::founders;
 use crate::control::health;
 use crate::control::leaving::{self, IfNeeded, LeaveProgress};
@@ -366,6 +367,13 @@ impl Node {
         .then(|| Config { rejoins: Some((map.cluster, members)), takeover: None, ..config })
     }
 
+    /// After [`Self::stopped`]: the reason, if this node has stopped for another history of its cluster. Its data folder is kept.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn fork_reason(&self) -> Option<&str> {
+        self.core.control.forks.exit_reason.get().map(String::as_str)
+    }
+
     /// Returns when this node was requested to leave over the admin interface, or when it has been drained.
     pub async fn leave_requested(&self) {
         self.core.control.leave_requested.cancelled().await;
@@ -466,6 +474,7 @@ impl Node {
 async fn start_serving(core: &Arc<ServerContext>, ports: Ports) {
     conf_record::load(&core.control).await;
     recovery::positions::start(&core.control).await;
+    core.shared.spawn(forks::serve(Arc::clone(&core.control)));
     watch_users(core);
     core.shared.tasks.spawn(routing_table::serve(Arc::clone(&core.partitions)));
     core.shared.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.partitions.pubsub)));

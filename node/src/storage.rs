@@ -8,7 +8,7 @@ pub(crate) mod status;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -22,6 +22,7 @@ use scatterhoard_store::Store;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::error;
 
 pub(crate) use self::load::{Loader, Parts, loaded_bytes};
 pub use self::load::{read_store, verify};
@@ -33,6 +34,9 @@ use crate::runtime_config::save_rules::SaveRules;
 
 /// Time for which an operator's acceptance of damage holds. Later damage needs another decision.
 const ACCEPTED_FOR: Duration = Duration::from_secs(60);
+
+/// Interval at which the progress of the verification is checked.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A partition that is being loaded, with its sources.
 pub(crate) type Preloaded = (Vec<BasePart>, AbortOnDropHandle<Result<Store, FileError>>);
@@ -52,6 +56,7 @@ pub(crate) struct Storage {
     /// `None` until the setting `save` gets a value. See [`Self::apply_settings`].
     pub(crate) save_rules: Mutex<Option<SaveRules>>,
     damage_accepted_at: Mutex<Option<Instant>>,
+    hangs: AtomicBool,
 }
 
 impl Storage {
@@ -78,6 +83,7 @@ impl Storage {
             saved_ms: 0.into(),
             save_rules: Mutex::default(),
             damage_accepted_at: Mutex::default(),
+            hangs: false.into(),
         })
     }
 
@@ -91,11 +97,30 @@ impl Storage {
         });
     }
 
-    /// Verifies the data files, and shows the progress.
-    pub(crate) async fn verify(&self) -> Result<(), FileError> {
-        self.loading
-            .track(None, self.folder.bytes(), |read_bytes| self.folder.verify(read_bytes))
-            .await
+    /// Verifies the data files, and shows the progress. After `patience` without any, the disk [hangs](Self::hangs).
+    pub(crate) async fn verify(&self, patience: Duration) -> Result<(), FileError> {
+        let verify = |read_bytes: Arc<AtomicU64>| async move {
+            let mut verified = std::pin::pin!(self.folder.verify(Arc::clone(&read_bytes)));
+            let mut idle_for = Duration::ZERO;
+            loop {
+                let before = read_bytes.load(Ordering::Relaxed);
+                if let Ok(result) = tokio::time::timeout(PROGRESS_INTERVAL, &mut verified).await {
+                    self.hangs.store(false, Ordering::SeqCst);
+                    return result;
+                }
+                let is_idle = read_bytes.load(Ordering::Relaxed) == before;
+                idle_for = if is_idle { idle_for + PROGRESS_INTERVAL } else { Duration::ZERO };
+                if !self.hangs.swap(idle_for >= patience, Ordering::SeqCst) && self.hangs() {
+                    error!(path = %self.folder.path("").display(), "the disk hangs; the other nodes count this one as absent");
+                }
+            }
+        };
+        self.loading.track(None, self.folder.bytes(), verify).await
+    }
+
+    /// Returns true while the verification makes no progress. The node then takes no part in recoveries, which would wait for it.
+    pub(crate) fn hangs(&self) -> bool {
+        self.hangs.load(Ordering::SeqCst)
     }
 
     /// Records that an operator accepts the loss of everything after the damage in a file.

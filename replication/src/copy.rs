@@ -21,6 +21,7 @@ mod notes;
 mod open_file;
 mod reader;
 mod save_policy;
+mod set_aside;
 mod snapshot;
 mod stalls;
 mod start_record;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_cluster::{RpcError, Target, is_other_cluster};
-use scatterhoard_ring::{ClusterMap, NodeId};
+use scatterhoard_ring::{ClusterMap, GivenUp, NodeId};
 use tokio::time::Instant;
 
 use crate::control::context::ControlContext;
@@ -88,6 +88,12 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
                 |addr: &SocketAddr| map.members.values().any(|it| it.endpoints.peer == *addr);
             targets.extend(all.into_iter().filter(|addr| !is_member(addr)));
         }
+        // The next process there belongs to the other history, too.
+        let conflicts = core.forks.conflicts();
+        let is_rival = |addr: &SocketAddr| {
+            conflicts.get(addr).is_some_and(|it| it.meeting.given_up != GivenUp::Other)
+        };
+        addresses.lock().former.retain(|addr, _| !is_rival(addr));
         let former: Vec<_> = addresses.lock().former.keys().copied().collect();
         for addr in targets.into_iter().chain(former) {
             core.shared.tasks.spawn(announce(Arc::clone(&core), Arc::clone(&addresses), addr));

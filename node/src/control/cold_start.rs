@@ -5,25 +5,28 @@
 //! address. It takes a new cluster id then. Otherwise an old copy of its folder could create a generation that the
 //! members of a cluster that has grown since would adopt. After a clean stop of all members, `recovery/relocation.rs` does the same.
 
+mod findings;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_ring::{
-    ChangeError, ClusterId, ClusterMap, ColdStart, Generation, GroupId, MapChange, Member, NodeId,
-    Reason,
+    ChangeError, ClusterId, ClusterMap, ColdStart, Company, Generation, GroupId, MapChange, Member,
+    NodeId, Reason, StartAction, start,
 };
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use self::findings::Findings;
 use crate::control::clock_sync;
 use crate::control::conf_record;
 use crate::control::context::ControlContext;
 use crate::control::membership::{self, RETRY_INTERVAL};
 use crate::control::persistence_mode;
-use crate::control::recovery::collect::Collection;
+use crate::control::recovery::collect::{CollectError, Collection};
 use crate::control::recovery::{self, controller};
 use crate::control::state_file;
 use crate::control::takeover;
@@ -39,22 +42,6 @@ enum Round {
     Waiting(String),
 }
 
-/// Reason why the answers of other nodes forbid the use of this folder.
-#[derive(Debug, thiserror::Error)]
-enum WrongFolder {
-    #[error(
-        "this is a copy of the folder of the running node {0}; start this node with an empty one"
-    )]
-    Clone(SocketAddr),
-    #[error("its data is void, because {0} has seen persistence turned off since; delete it")]
-    Void(SocketAddr),
-    #[error(
-        "it belongs to cluster {own}, but {addr} in --join is in cluster {other}; correct --join or \
-         --data-dir, or start the node with the wrong cluster again with an empty folder"
-    )]
-    Foreign { own: ClusterId, addr: SocketAddr, other: ClusterId },
-}
-
 /// Verifies the folder, and makes this node a member.
 ///
 /// # Errors
@@ -63,7 +50,13 @@ pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), 
     let Some(storage) = &core.shared.storage else { return Ok(()) };
     takeover::check_folder(&core.shared.config, storage)?;
     core.bootstrap.set_wait_reason("it verifies its data files");
-    storage.verify().await.map_err(|error| StartError::Refused(format!("--data-dir: {error}")))?;
+    let patience = storage.folder.map().map_or(core.shared.config.replace_after, |map| {
+        Duration::from_millis(map.settings.replace_after_ms.into())
+    });
+    storage
+        .verify(patience)
+        .await
+        .map_err(|error| StartError::Refused(format!("--data-dir: {error}")))?;
     match storage.folder.map().filter(|map| map.persistence.is_on()) {
         Some(saved) => Restart::new(core, storage, &saved).await.run().await?,
         None => membership::join_or_create(core).await?,
@@ -105,13 +98,9 @@ impl<'a> Restart<'a> {
         let mut former = storage.folder.processes();
         former.remove(&core.shared.node);
         let remembered = state_file::load(core).await.filter(|it| it.cluster == saved.cluster);
-        let this = Self {
-            core,
-            storage,
-            former,
-            remembered: remembered.map(|it| it.members).unwrap_or_default(),
-            stopped_generation: None,
-        };
+        let mut remembered = remembered.map(|it| it.members).unwrap_or_default();
+        remembered.extend(core.shared.config.rejoins.iter().flat_map(|it| &it.1));
+        let this = Self { core, storage, former, remembered, stopped_generation: None };
         let owner = saved.members.values().find(|it| this.former.contains(&it.node));
         if this.is_alone_in(saved) {
             copies::preload(&core.partitions, saved);
@@ -162,35 +151,89 @@ impl<'a> Restart<'a> {
     /// `has_waited`: members that miss this node have had the time to contact it.
     async fn round(&mut self, has_waited: bool) -> Result<Round, StartError> {
         let core = self.core;
-        let Some(map) = core.shared.cluster_map.newest() else { return Err(StartError::Stopped) };
+        let Some(map) = core.shared.cluster_map.newest() else {
+            return Err(StartError::Stopped);
+        };
         membership::check_settings(core, &map)?;
         if !map.persistence.is_on() {
             return self.join_without_persistence(&map).await;
         }
-        let Ok(mut collection) = Collection::collect(core).await else {
-            return Ok(Round::Waiting(
-                "it compares its data folder with those of the other nodes".to_owned(),
-            ));
+        let collection = match Collection::collect(core).await {
+            Ok(collection) => collection,
+            Err(error @ CollectError::Verifying(_)) => {
+                return Ok(Round::Waiting(format!("the cluster {error}")));
+            }
+            Err(_) => {
+                let reason = "it compares its data folder with those of the other nodes";
+                return Ok(Round::Waiting(reason.to_owned()));
+            }
         };
         if collection.follow_relocation(core, self.storage).await {
             return Ok(Round::Waiting("another node starts the cluster".to_owned()));
         }
-        self.check_folder(&collection)
-            .map_err(|it| StartError::Refused(format!("--data-dir: {}: {it}", self.path())))?;
-        let relocates = !self.is_alone_in(&map) && collection.relocate();
+        self.decide(collection, has_waited).await
+    }
+
+    async fn decide(
+        &mut self,
+        mut collection: Collection,
+        has_waited: bool,
+    ) -> Result<Round, StartError> {
+        let core = self.core;
+        let mut map = Arc::clone(&collection.cluster_map);
+        let mut findings = Findings::new(core, &collection, &self.former).await;
+        if findings.facts.company == Company::Nobody {
+            map = match controller::map_with_file(core).await {
+                Ok(map) => map,
+                Err(obstacle) => return Ok(Round::Waiting(obstacle.to_string())),
+            };
+            if self.is_alone_in(&map) {
+                findings.facts.company = Company::Single;
+            }
+        }
+        findings.facts.has_stopped_folders &= !self.is_alone_in(&map);
+        let action = start(findings.facts);
+        match action {
+            StartAction::RefuseClone
+            | StartAction::RefuseVoid
+            | StartAction::RefuseGivenUp
+            | StartAction::RefuseOther => {
+                self.storage.folder.record_refused_start();
+                let reason = findings.explain(action);
+                Err(StartError::Refused(format!("--data-dir: {}: {reason}", self.path())))
+            }
+            StartAction::AwaitMap | StartAction::AwaitOriginal => {
+                Ok(Round::Waiting(findings.explain(action)))
+            }
+            StartAction::Return => {
+                // Other copies get the time to contact this one.
+                if has_waited {
+                    core.address.record_reached_cluster();
+                }
+                Ok(Round::Waiting("it contacts its cluster".to_owned()))
+            }
+            StartAction::Alone => self.start_alone(&collection, &map, has_waited).await,
+            StartAction::Relocate => {
+                collection.evidence.ended.extend(collection.cluster_map.members.keys());
+                self.join_or_recover(collection, action).await
+            }
+            StartAction::Join | StartAction::JoinOrRecover => {
+                self.join_or_recover(collection, action).await
+            }
+        }
+    }
+
+    async fn join_or_recover(
+        &mut self,
+        mut collection: Collection,
+        action: StartAction,
+    ) -> Result<Round, StartError> {
+        let core = self.core;
+        let map = Arc::clone(&collection.cluster_map);
         let decision = collection.decide(GroupId::Controller, Duration::ZERO);
         let others = || {
             collection.answers.of(map.cluster).filter(|(_, it)| it.info.node != core.shared.node)
         };
-        if others().next().is_none() {
-            match controller::map_with_file(core).await {
-                Ok(map) if self.is_alone_in(&map) => {
-                    return self.start_alone(&collection, &map, has_waited).await;
-                }
-                Ok(_) => {}
-                Err(obstacle) => return Ok(Round::Waiting(obstacle.to_string())),
-            }
-        }
         self.storage.preloaded.lock().clear();
         let mut reason = "another node starts the cluster".to_owned();
         let members =
@@ -198,6 +241,7 @@ impl<'a> Restart<'a> {
         if members.is_empty() {
             self.stopped_generation.get_or_insert(map.epoch.generation);
         } else {
+            self.storage.folder.record_contact(&map);
             let addr = members[core.shared.rng.next_u64() as usize % members.len()];
             let Some(refusal) = membership::join(core, map.cluster, addr).await? else {
                 self.report_older_folder(&map);
@@ -205,10 +249,13 @@ impl<'a> Restart<'a> {
             };
             reason = refusal;
         }
+        if action == StartAction::Join {
+            return Ok(Round::Waiting(reason));
+        }
         let ended = &collection.evidence.ended;
         let make = |map: &ClusterMap| {
             let mut first = self.first_map(&collection, map, (map.cluster, ended))?;
-            if relocates {
+            if action == StartAction::Relocate {
                 collection.record_relocation(core, &mut first);
             }
             Ok(first)
@@ -234,30 +281,6 @@ impl<'a> Restart<'a> {
             "persistence was turned off, and no member admits it; if all have stopped, delete {}",
             self.path()
         )))
-    }
-
-    /// Checks that no answer forbids the use of the folder.
-    fn check_folder(&self, collection: &Collection) -> Result<(), WrongFolder> {
-        let (map, answers) = (&collection.cluster_map, &collection.answers);
-        let has_company =
-            answers.of(map.cluster).any(|(_, it)| it.info.node != self.core.shared.node);
-        for (addr, answer) in &answers.by_address {
-            if self.former.contains(&answer.info.node) {
-                return Err(WrongFolder::Clone(*addr));
-            }
-            if answer
-                .turned_off
-                .is_some_and(|(cluster, epoch)| cluster == map.cluster && epoch > map.epoch)
-            {
-                return Err(WrongFolder::Void(*addr));
-            }
-            let is_target =
-                answer.is_admitted && !has_company && answers.join_list.resolved.contains(addr);
-            if let Some(other) = answer.cluster.filter(|&it| it != map.cluster && is_target) {
-                return Err(WrongFolder::Foreign { own: map.cluster, addr: *addr, other });
-            }
-        }
-        Ok(())
     }
 
     fn report_older_folder(&self, before: &ClusterMap) {
@@ -313,6 +336,12 @@ impl<'a> Restart<'a> {
             StartError::Refused(format!("this node cannot start its cluster: {it}"))
         })?);
         conf_record::begin(core, &first).await?;
+        // The folder takes part in this recovery, although there is no ballot.
+        self.storage.folder.record_contact(&collection.cluster_map);
+        self.storage.folder.update_promises(|it| {
+            it.generation = first.epoch.generation;
+            it.candidates = [(core.shared.node, BTreeSet::new())].into();
+        });
         // Until it is saved, nobody can join its cluster, and nothing changes.
         let _retried = self.storage.folder.save_map(Arc::clone(&first)).await;
         self.start(Arc::clone(&first), &BTreeSet::new()).await?;

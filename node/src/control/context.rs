@@ -13,11 +13,13 @@ use tokio_util::sync::CancellationToken;
 use crate::control::bootstrap::Bootstrap;
 use crate::control::controller::LeaderReportStore;
 use crate::control::failed_replicas::FailedReplicas;
+use crate::control::forks::Forks;
 use crate::control::founders::Founders;
 use crate::control::health::HealthMonitor;
 use crate::control::join_list::JoinList;
 use crate::control::links::OwnLinks;
 use crate::control::recovery::Recovery;
+use crate::control::recovery::new_address::OwnAddress;
 use crate::control::reshape::Reshapes;
 use crate::control::state_file::StateDir;
 use crate::control::upgrade::UpgradeTimer;
@@ -55,6 +57,8 @@ pub(crate) struct ControlContext {
     pub(crate) state_dir: Option<Arc<dyn StateDir>>,
     /// Recovery state of Raft groups that have lost their quorum.
     pub(crate) recovery: Recovery,
+    pub(crate) forks: Forks,
+    pub(crate) address: OwnAddress,
     pub(crate) reshapes: Reshapes,
     pub(crate) upgrade_timer: UpgradeTimer,
     /// Cancelled when the cluster has removed this node.
@@ -70,6 +74,8 @@ impl ControlContext {
             shared: Arc::clone(&invalidation.shared),
             partitions: Arc::clone(&invalidation.partitions),
             join_list: JoinList::new(&invalidation.shared.config.join),
+            forks: Forks::default(),
+            address: OwnAddress::new(&invalidation.shared),
             gossip: Mutex::default(),
             placement_turn: tokio::sync::Semaphore::new(1),
             health: HealthMonitor::new(
@@ -90,6 +96,19 @@ impl ControlContext {
             upgrade_timer: UpgradeTimer::default(),
             removed: CancellationToken::new(),
         }
+    }
+
+    /// The other histories that this node has met, and the files that it has set aside.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let sets = self.shared.storage.iter().flat_map(|it| it.folder.sets_aside());
+        let sets = sets.map(|path| {
+            format!(
+                "{} has set aside its files from before a recovery. If no writes are missing, delete {}",
+                self.shared.name,
+                path.display()
+            )
+        });
+        self.forks.warnings().into_iter().chain(sets).collect()
     }
 
     /// Publishes the current metadata of this node by gossip.

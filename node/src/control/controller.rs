@@ -21,6 +21,7 @@ use tracing::{info, warn};
 
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
+use crate::control::forks;
 use crate::control::health;
 use crate::control::links;
 use crate::control::messages::ReportRequest;
@@ -200,6 +201,15 @@ fn disconnected(core: &ControlContext, nodes: &BTreeSet<NodeId>) -> BTreeSet<Nod
     nodes.iter().copied().filter(|&it| it != core.shared.node && !is_connected(it)).collect()
 }
 
+fn is_connected(core: &ControlContext, node: NodeId) -> bool {
+    core.shared.peers.is_connected(node) && !forks::is_stranger(core, node)
+}
+
+/// If this leader reaches fewer than half of the members, the fault may be its own.
+fn reaches_half(core: &ControlContext, map: &ClusterMap) -> bool {
+    2 * disconnected(core, &map.members.keys().copied().collect()).len() <= map.members.len()
+}
+
 async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembers) {
     let _turn = core.placement_turn.acquire().await;
     let view = Arc::clone(&core.partitions.views.borrow());
@@ -208,15 +218,19 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
     for _ in 0..CHANGES_COUNT_MAX {
         let Some(map) = core.shared.cluster_map.newest() else { return };
         core.leader_reports.observe_map(&map);
-        let is_seen = |node: NodeId| alive.contains(&node) || core.shared.peers.is_connected(node);
+        let is_seen = |node: NodeId| alive.contains(&node) || is_connected(core, node);
         let reports = core.leader_reports.reports();
         let unresponsive = unseen.find_unresponsive(&map, Instant::now(), is_seen);
+        let unresponsive = unresponsive.filter(|_| reaches_half(core, &map));
         let to_remove = unresponsive.filter(|&node| is_dispensable(&map, &reports, node));
         // Without a majority in view, the view is still incomplete: replacing all replicas that seem lost
         // would move everything to this node.
         let sees_majority =
             2 * map.members.keys().filter(|node| alive.contains(node)).count() > map.members.len();
-        core.leader_reports.record_epoch(core.shared.node, map.epoch);
+        // The epoch of a removed leader would be new in each round, and start the next one.
+        if map.members.contains_key(&core.shared.node) {
+            core.leader_reports.record_epoch(core.shared.node, map.epoch);
+        }
         for (&node, live) in view.alive.iter().filter(|(node, _)| map.members.contains_key(node)) {
             core.leader_reports.record_epoch(node, live.meta.epoch);
         }

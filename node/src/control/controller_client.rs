@@ -34,6 +34,9 @@ pub(crate) fn leader(core: &ControlContext) -> Option<NodeId> {
 
 /// Address of the controller's leader, or of another controller member, which may know the leader.
 pub(crate) fn leader_address(core: &ControlContext, map: &ClusterMap) -> Option<SocketAddr> {
+    if !core.address.may_contact_members(&core.shared) {
+        return None;
+    }
     let others = || map.controller.nodes().filter(|&node| node != core.shared.node);
     let view = Arc::clone(&core.partitions.views.borrow());
     let node = leader(core)

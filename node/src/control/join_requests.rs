@@ -116,6 +116,9 @@ async fn admission_with_folder(
             answer.path
         )));
     }
+    if answer.is_fork {
+        return Err(JoinResponse::Retry(format!("{} has another history", core.shared.name)));
+    }
     ended::merge_decisions(core, map, &answer);
     let ended = core.recovery.ended(map);
     let moved = folder

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use scatterhoard_cluster::Target;
+use scatterhoard_cluster::{Caller, Target};
 use scatterhoard_ring::{ClusterMap, MemberState, NodeId};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use crate::clock::CORRECTION_INTERVAL;
 use crate::control::context::ControlContext;
+use crate::control::forks;
 use crate::control::memory_usage::MemoryUsage;
 use crate::control::messages::FetchMapRequest;
 use crate::control::recovery::ended;
@@ -123,9 +124,11 @@ fn needs_expiry(partition: &Partition) -> bool {
 /// Fetches the cluster map from a node that has a newer one according to gossip.
 async fn fetch_newer_map(core: &ControlContext) {
     let Some(ours) = core.shared.cluster_map.newest() else { return };
-    let view = Arc::clone(&core.partitions.views.borrow());
-    let reachable =
-        view.alive.iter().filter(|(node, _)| !core.shared.peers.is_unresponsive(**node));
+    let view = core.forks.unfiltered_view();
+    let reachable = view.alive.iter().filter(|&(&node, it)| {
+        !core.shared.peers.is_unresponsive(node)
+            && !core.forks.is_fork(it.meta.endpoints.peer, node)
+    });
     let newest = reachable.map(|(_, live)| live).max_by_key(|node| node.meta.epoch);
     let Some(node) = newest.filter(|node| node.meta.epoch > ours.epoch) else { return };
     fetch_map(core, node.meta.endpoints.peer).await;
@@ -136,18 +139,18 @@ pub(crate) async fn fetch_map(core: &ControlContext, addr: SocketAddr) {
     let to = Target { node: NodeId::new(0), addr };
     let by = Instant::now() + FETCH_TIMEOUT;
     match FetchMapRequest.call(&core.shared.peers, to, by).await {
-        Ok(map) => receive_map(core, map),
+        Ok(map) => drop(forks::receive_map(core, map, addr)),
         Err(CallError::Malformed(error)) => warn!(%addr, %error, "malformed cluster map"),
         Err(CallError::NotExecuted(_) | CallError::Unanswered(_)) => {}
     }
 }
 
-/// Adopts a cluster map from a peer if it is newer.
-pub(crate) fn receive_map(core: &ControlContext, map: ClusterMap) {
-    let epoch = map.epoch;
-    // A node that acts like an earlier release cannot read such a map.
-    let is_supported = map.versions.required <= core.shared.build().version_max;
-    if is_supported && core.shared.cluster_map.adopt(Arc::new(map)) {
-        info!(%epoch, "cluster map adopted");
-    }
+/// Handles a pushed map. After a success, the sender counts on this node having it.
+pub(crate) fn handle_push(
+    core: &ControlContext,
+    from: Caller,
+    map: ClusterMap,
+) -> Result<(), &'static str> {
+    let addr = map.members.get(&from.node).map_or(from.addr, |it| it.endpoints.peer);
+    forks::receive_map(core, map, addr).then_some(()).ok_or("it may be of another history")
 }

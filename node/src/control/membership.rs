@@ -31,6 +31,7 @@ use crate::control::bootstrap::{BootstrapStep, DiscoverResult, DiscoveryRound, P
 use crate::control::clock_sync;
 use crate::control::conf_record;
 use crate::control::context::ControlContext;
+use crate::control::forks;
 use crate::control::join_list::Addresses;
 use crate::control::links;
 use crate::control::messages::{DiscoverRequest, FetchMapRequest, JoinRequest, JoinResponse};
@@ -114,7 +115,11 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
                 core.recovery.missing.record(&round, &names);
                 let advice = "check --join; if no cluster exists, `hoard bootstrap` creates one without nodes \
                               that do not answer";
-                discovery.with_state_file(core, format!("{reason}; {advice}"))
+                let reason = discovery.with_state_file(core, format!("{reason}; {advice}"));
+                match core.recovery.missing.explain().filter(|_| !names.is_empty()) {
+                    Some(text) => format!("{reason}. The controller {text}"),
+                    None => reason,
+                }
             }
             BootstrapStep::Incompatible(reason) => {
                 core.bootstrap.withdraw();
@@ -543,20 +548,9 @@ pub(super) async fn start_membership(
         Gossip::start_with_tunnel(net, config.clone(), core.node_meta(), encrypts, tunnel)
     };
     let gossip = bind::bind(core.shared.config.peer, start).await?;
-    let mut views = gossip.views();
+    let views = gossip.views();
     *core.gossip.lock() = Some(gossip);
-    let core = Arc::clone(core);
-    core.shared.tasks.clone().spawn(async move {
-        loop {
-            let view = views.borrow_and_update().clone();
-            core.partitions.views.send_replace(view);
-            tokio::select! {
-                biased;
-                () = core.shared.shutdown.cancelled() => return,
-                changed = views.changed() => if changed.is_err() { return },
-            }
-        }
-    });
+    core.shared.spawn(forks::filter_views(Arc::clone(core), views));
     Ok(())
 }
 

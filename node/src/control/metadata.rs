@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::control::context::ControlContext;
 use crate::control::messages::{MetadataAction, MetadataRequest, MetadataResponse};
-use crate::control::{controller_client, liveness, maintenance};
+use crate::control::{controller_client, forks, liveness};
 use crate::peer::request::{CallError, Encoded, Request, member_target};
 
 /// Time that the controller's leader waits for a quorum to confirm it, and that members get to receive a map.
@@ -110,16 +110,15 @@ async fn send(
     if to.node == core.shared.node || core.shared.peers.is_unresponsive(to.node) {
         return Err(MetadataError::NotDone);
     }
+    let is_read = action == MetadataAction::Read;
     let call =
         MetadataRequest { known_epoch: map.epoch, action }.call(&core.shared.peers, to, deadline);
     let response = call.await.map_err(|error| match error {
         CallError::NotExecuted(_) => MetadataError::NotDone,
         CallError::Unanswered(_) | CallError::Malformed(_) => MetadataError::InDoubt,
     })?;
-    if let Some(map) = response.newer_map {
-        maintenance::receive_map(core, *map);
-    }
-    response.result
+    let is_current = response.newer_map.is_none_or(|map| forks::receive_map(core, *map, addr));
+    if is_read && !is_current { Err(MetadataError::NotDone) } else { response.result }
 }
 
 /// Handles the request of another node.

@@ -11,6 +11,7 @@ pub(crate) mod collect;
 pub(crate) mod controller;
 pub(crate) mod ended;
 mod explain;
+pub(crate) mod new_address;
 pub(crate) mod positions;
 mod relocation;
 pub(crate) mod retire;
@@ -25,7 +26,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_ring::{
     ClusterMap, Decision, Epoch, Feature, Generation, GroupId, MapChange, MemberState, NodeId,
-    PartitionId, PersistenceMode, Placement, ReplicaId,
+    PartitionId, PersistenceMode, Placement, RemovedMember, ReplicaId,
 };
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -63,6 +64,8 @@ pub(crate) struct Recovery {
     reported_epoch: Mutex<Epoch>,
     /// Nodes that have ended, as they or an operator reported.
     reported_ended: Mutex<BTreeSet<NodeId>>,
+    /// Those of them that have reported it themselves.
+    left: Mutex<BTreeSet<NodeId>>,
     /// Nodes that have ended, as an operator confirmed, and whose data folder another process has. It is still waited for.
     moved: Mutex<BTreeSet<NodeId>>,
     /// Members whose successors had answered at the last recovery, and had not joined yet.
@@ -72,6 +75,10 @@ pub(crate) struct Recovery {
     /// Peer addresses of nodes that search for a cluster, and the time of their last request. They may
     /// replace members that have ended.
     searching: Mutex<BTreeMap<SocketAddr, Instant>>,
+    /// The last process that has queried this one from each peer address. It may become a candidate.
+    callers: Mutex<BTreeMap<SocketAddr, NodeId>>,
+    /// Nodes that have not answered the last request for their promise. They may not reach this one.
+    unpromising: Mutex<Option<(Instant, BTreeSet<NodeId>)>>,
     /// Time when each member was last connected.
     last_connected: Mutex<BTreeMap<NodeId, Instant>>,
     pub(crate) promise: ballot::PromiseState,
@@ -95,6 +102,14 @@ impl Recovery {
         if searching.len() < SEARCHING_COUNT_MAX {
             searching.insert(addr, now);
         }
+    }
+
+    pub(super) fn record_caller(&self, node: NodeId, addr: SocketAddr) {
+        let mut callers = self.callers.lock();
+        if callers.len() >= SEARCHING_COUNT_MAX {
+            callers.clear();
+        }
+        callers.insert(addr, node);
     }
 
     /// Peer addresses of nodes that search for a cluster.
@@ -282,6 +297,9 @@ pub(super) async fn recover(core: &Arc<ControlContext>, lost: &BTreeMap<GroupId,
         Err(error @ CollectError::UnknownMap { .. }) if lost.contains_key(&GroupId::Controller) => {
             return core.recovery.record_loss(GroupId::Controller, error.to_string());
         }
+        Err(error @ CollectError::Verifying(_)) => {
+            return lost.keys().for_each(|&it| core.recovery.record_loss(it, error.to_string()));
+        }
         Err(_) => return,
     };
     for (&group, &leaderless_for) in lost {
@@ -380,14 +398,19 @@ fn listed(map: &ClusterMap) -> impl Iterator<Item = (NodeId, SocketAddr)> {
     map.members.values().map(|it| (it.node, it.endpoints.peer)).chain(removed)
 }
 
+/// The name and the address of a member or a removed member.
+fn record_of(map: &ClusterMap, node: NodeId) -> Option<RemovedMember> {
+    let member = map.members.get(&node);
+    let member = member.map(|it| RemovedMember { name: it.name.clone(), peer: it.endpoints.peer });
+    member.or_else(|| map.removed_members.get(&node).cloned())
+}
+
 /// Human-readable name of a node.
 fn node_name(map: &ClusterMap, node: NodeId) -> String {
-    let member = map.members.get(&node).map(|it| (&it.name, it.endpoints.peer));
-    let known = member.or_else(|| map.removed_members.get(&node).map(|it| (&it.name, it.peer)));
-    match known {
+    match record_of(map, node) {
         None => node.to_string(),
-        Some((name, peer)) if *name == peer.to_string() => name.clone(),
-        Some((name, peer)) => format!("{name} ({peer})"),
+        Some(RemovedMember { name, peer }) if name == peer.to_string() => name,
+        Some(RemovedMember { name, peer }) => format!("{name} ({peer})"),
     }
 }
 

@@ -11,6 +11,7 @@ use crate::control::clock_sync;
 use crate::control::controller;
 use crate::control::controller_client;
 use crate::control::failed_replicas;
+use crate::control::forks;
 use crate::control::join_requests;
 use crate::control::links;
 use crate::control::maintenance;
@@ -54,6 +55,9 @@ impl Service for PeerService {
         let Some(kind) = RequestKind::from_number(kind) else {
             return reply.refuse("unknown message kind");
         };
+        if !forks::accepts(&self.0.control, caller.node, kind) {
+            return reply.refuse("the sender is not known as a member");
+        }
         self.handle_request(caller, Incoming { kind, body, responder: reply });
     }
 
@@ -96,9 +100,10 @@ impl PeerService {
             RequestKind::Sentinel => {
                 request.answer(|it| sentinel::handle_request(&core.shared, it))
             }
-            RequestKind::PushMap => {
-                request.answer(|map| maintenance::receive_map(&core.control, map))
-            }
+            RequestKind::PushMap => request.handle(|map, reply| {
+                reply.respond(maintenance::handle_push(&core.control, caller, map));
+            }),
+            RequestKind::Ancestry => request.answer(|it| forks::handle_request(&core.control, &it)),
             RequestKind::FetchMap => {
                 request.handle(|FetchMapRequest, reply| match core.shared.cluster_map.newest() {
                     Some(map) => reply.send(&map),
@@ -121,22 +126,35 @@ impl PeerService {
             {
                 request.responder.refuse("it is stopping");
             }
+            RequestKind::Folder | RequestKind::FolderWithFinals
+                if core.shared.storage.as_ref().is_some_and(|it| it.hangs()) =>
+            {
+                request.responder.refuse("its disk hangs, so it cannot verify its data files");
+            }
             RequestKind::ReplicaInfo => {
                 request.answer(|ReplicaInfoRequest| answer::replica_info(&core.control))
             }
             RequestKind::Folder => {
-                request.answer(|FolderRequest(it)| answer::handle_request(&core.control, &it))
+                request.answer(|FolderRequest(it)| answer::handle_request(&core.control, from, &it))
             }
-            RequestKind::FolderWithFinals => request
-                .answer(|FinalsRequest(it)| answer::handle_request(&core.control, &it).into()),
-            RequestKind::Retire => request.answer(|it| retire::handle_request(&core.control, &it)),
-            RequestKind::Promise => request
-                .handle(|it, reply| reply.respond(ballot::handle_request(&core.control, &it))),
-            RequestKind::SavedPromise => request.handle_later(tasks, |it, reply| async move {
-                reply.respond(ballot::handle_saved_request(&core.control, &it).await);
+            RequestKind::FolderWithFinals => request.answer(|FinalsRequest(it)| {
+                answer::handle_request(&core.control, from, &it).into()
             }),
-            RequestKind::NotedPromise => request.handle_later(tasks, |it, reply| async move {
-                reply.respond(ballot::handle_noted_request(&core.control, &it).await);
+            RequestKind::Retire => request.answer(|it| retire::handle_request(&core.control, &it)),
+            RequestKind::Promise => request.handle_later(tasks, move |it, reply| async move {
+                if ballot::reaches_candidate(&core.control, from).await {
+                    reply.respond(ballot::handle_request(&core.control, &it));
+                }
+            }),
+            RequestKind::SavedPromise => request.handle_later(tasks, move |it, reply| async move {
+                if ballot::reaches_candidate(&core.control, from).await {
+                    reply.respond(ballot::handle_saved_request(&core.control, &it).await);
+                }
+            }),
+            RequestKind::NotedPromise => request.handle_later(tasks, move |it, reply| async move {
+                if ballot::reaches_candidate(&core.control, from).await {
+                    reply.respond(ballot::handle_noted_request(&core.control, &it).await);
+                }
             }),
             RequestKind::Positions => request.answer(|PositionsRequest| {
                 PositionsResponse(core.control.recovery.positions.inherited())
@@ -153,9 +171,9 @@ impl PeerService {
                 core.control.recovery.recovery_requested.notify_one();
             }),
             RequestKind::Inspect => request.answer(|it| inspect::report(&core.admin, &it)),
-            RequestKind::NodeEnded => {
-                request.answer(|NodeEndedRequest { node }| ended::record_ended(&core.control, node))
-            }
+            RequestKind::NodeEnded => request.answer(|NodeEndedRequest { node }| {
+                ended::handle_report(&core.control, from, node)
+            }),
             RequestKind::PubSub => {
                 let Incoming { body, responder, .. } = request;
                 pubsub::tasks::handle_request(&core.partitions.pubsub, from, &body, responder);

@@ -97,6 +97,8 @@ request_kinds! {
     NotedPromise = 0x3e,
     /// Passes on `hoard recover` from a node without a cluster map.
     Operator = 0x3f,
+    /// Exchanges the histories of two nodes.
+    Ancestry = 0x47,
     /// Requests the Sentinel port of a node.
     Sentinel = 0x45,
     /// A step of `MOVE`.
@@ -113,6 +115,41 @@ request_kinds! {
     Clients = 0x4d,
     /// Requests lines for `MONITOR`.
     Monitor = 0x4e,
+}
+
+/// The processes that may send a kind of request.
+pub(crate) enum Permitted {
+    Anyone,
+    /// Also those that start, unless they have shown another history.
+    AllButForks,
+    /// Present and former members.
+    Members,
+}
+
+impl RequestKind {
+    pub(crate) const fn senders(self) -> Permitted {
+        match self {
+            Self::Discover
+            | Self::Join
+            | Self::PushMap
+            | Self::FetchMap
+            | Self::Ancestry
+            | Self::Clock
+            | Self::Gossip
+            | Self::ReplicaInfo
+            | Self::Folder
+            | Self::FolderWithFinals
+            | Self::Positions => Permitted::Anyone,
+            Self::Inspect
+            | Self::Promise
+            | Self::SavedPromise
+            | Self::NotedPromise
+            | Self::Retire
+            | Self::RecoverController
+            | Self::Operator => Permitted::AllButForks,
+            _ => Permitted::Members,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! Forwarded commands and pub/sub do not use it: they assemble their bodies from parts that are already encoded.
 
 use std::marker::PhantomData;
+use std::net::SocketAddr;
 
 use bytes::Bytes;
 use scatterhoard_cluster::{ConnectionClass, Peers, RpcError, Target};
@@ -66,6 +67,18 @@ pub(crate) trait Request: Sized + Send + 'static {
         deadline: Instant,
     ) -> impl Future<Output = CallResult<Self>> + Send + use<Self> {
         let call = peers.call_once(to, Self::KIND.number(), Self::Format::to_body(self), deadline);
+        async move { decode::<Self>(call.await) }
+    }
+
+    /// As [`Self::call_once`]: see [`Peers::call_any_cluster`].
+    fn call_any_cluster(
+        &self,
+        peers: &Peers,
+        addr: SocketAddr,
+        deadline: Instant,
+    ) -> impl Future<Output = CallResult<Self>> + Send + use<Self> {
+        let body = Self::Format::to_body(self);
+        let call = peers.call_any_cluster(addr, Self::KIND.number(), body, deadline);
         async move { decode::<Self>(call.await) }
     }
 

@@ -2,10 +2,13 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
 use futures_util::future::BoxFuture;
+
+/// The subfolder for [sets of files](Disk::set_aside).
+pub(super) const SET_ASIDE: &str = "set-aside";
 
 /// A folder with files. All methods but [`Self::run`] and [`Self::path`] block, and return the errors of the system.
 ///
@@ -36,6 +39,19 @@ pub trait Disk: Send + Sync + 'static {
     fn sync_folder(&self) -> io::Result<()>;
     /// The size of the file system.
     fn space(&self) -> io::Result<DiskSpace>;
+    /// Keeps these files as a new set, whatever happens to their names. The set is durable, and complete or absent. Files that no
+    /// longer exist are skipped.
+    fn set_aside(&self, _set: &str, _names: &[String]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// The names of the sets.
+    fn sets(&self) -> io::Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+    /// Removes a set.
+    fn remove_set(&self, _set: &str) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// A file that is open for writing.
@@ -85,6 +101,19 @@ impl SystemDisk {
         }
         Ok(())
     }
+}
+
+fn unless_missing<T: Default>(result: io::Result<T>) -> io::Result<T> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => result,
+    }
+}
+
+/// Some file systems have no hard links.
+fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    fs::hard_link(from, to).or_else(|_| fs::copy(from, to).map(drop))?;
+    File::open(to)?.sync_all()
 }
 
 impl Disk for SystemDisk {
@@ -156,6 +185,29 @@ impl Disk for SystemDisk {
 
     fn sync_folder(&self) -> io::Result<()> {
         File::open(&self.path)?.sync_all()
+    }
+
+    fn set_aside(&self, set: &str, names: &[String]) -> io::Result<()> {
+        self.check_identity()?;
+        let parent = self.path(SET_ASIDE);
+        let new = parent.join("incomplete");
+        unless_missing(fs::remove_dir_all(&new))?;
+        fs::create_dir_all(&new)?;
+        let keep = |name: &String| unless_missing(link_or_copy(&self.path(name), &new.join(name)));
+        // A part of a copy would keep the disk full.
+        names.iter().try_for_each(keep).inspect_err(|_| drop(fs::remove_dir_all(&new)))?;
+        File::open(&new)?.sync_all()?;
+        fs::rename(&new, parent.join(set))?;
+        File::open(parent)?.sync_all()?;
+        self.sync_folder()
+    }
+
+    fn sets(&self) -> io::Result<Vec<String>> {
+        unless_missing(Self::new(self.path(SET_ASIDE)).list())
+    }
+
+    fn remove_set(&self, set: &str) -> io::Result<()> {
+        unless_missing(fs::remove_dir_all(self.path(SET_ASIDE).join(set)))
     }
 
     #[cfg(unix)]

@@ -2,6 +2,8 @@
 //!
 //! A mark names one state of one file, so it stays true whatever happens later. Its loss only makes a recovery wait for
 //! more nodes.
+//!
+//! From cluster version 5 on, it also has the members that have stopped cleanly, since they may have no data file yet.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -13,7 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{DataFile, FileError, Folder, node_file};
 
-const FINAL_FILE: &str = "final";
+pub(super) const FINAL_FILE: &str = "final";
+
+/// The number in the mark of a clean stop. Those of files begin at 1.
+const NO_FILE: u64 = 0;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Mark {
@@ -33,6 +38,11 @@ fn mark_of(file: &DataFile) -> Mark {
 }
 
 impl Folder {
+    /// The processes of this folder that are known to have stopped cleanly.
+    pub fn stopped_processes(&self) -> BTreeSet<NodeId> {
+        self.stopped.lock().clone()
+    }
+
     /// Saves which files are final, if the cluster version of the saved map has that.
     ///
     /// # Errors
@@ -45,7 +55,13 @@ impl Folder {
         let _only_writer = self.saved.lock();
         let map = self.map().filter(|map| map.versions.allows(Feature::Retiring));
         let Some(files) = self.copies(map.as_deref()) else { return Ok(()) };
-        let marks = Marks(files.iter().filter(|it| it.is_final()).map(|it| mark_of(it)).collect());
+        let mut marks =
+            Marks(files.iter().filter(|it| it.is_final()).map(|it| mark_of(it)).collect());
+        if let Some(map) = map.filter(|map| map.versions.allows(Feature::Ancestry)) {
+            let members =
+                self.stopped_processes().into_iter().filter(|it| map.members.contains_key(it));
+            marks.0.extend(members.map(|node| Mark { node, file: NO_FILE, bytes: 0 }));
+        }
         let written = match marks.0.is_empty() {
             true => self.disk.remove(FINAL_FILE).or_else(|error| match error.kind() {
                 ErrorKind::NotFound => Ok(()),
@@ -60,6 +76,7 @@ impl Folder {
     pub(super) fn read_final_marks<'a>(&self, files: impl Iterator<Item = &'a Arc<DataFile>>) {
         let content = node_file::read(&*self.disk, FINAL_FILE).ok();
         let Marks(marks) = content.and_then(|(bytes, _)| decode(&bytes).ok()).unwrap_or_default();
+        self.stopped.lock().extend(marks.iter().filter(|it| it.file == NO_FILE).map(|it| it.node));
         files.filter(|it| marks.contains(&mark_of(it))).for_each(|it| it.set_final());
     }
 }

@@ -49,6 +49,12 @@ pub struct Folder {
     pub(super) save_policy: Mutex<SavePolicy>,
     /// Permits one rewrite at a time, so that the disk needs room for only one more file.
     pub(super) rewrites: Semaphore,
+    /// See [`Self::record_contact`].
+    pub(super) has_missed_partition: Mutex<Option<bool>>,
+    /// The last result of [`Self::list_sets`].
+    pub(super) sets: Mutex<BTreeSet<(u64, String)>>,
+    /// See [`Self::stopped_processes`].
+    pub(super) stopped: Mutex<BTreeSet<NodeId>>,
     previous_time_ceiling_ms: u64,
     had_unfinished_import: bool,
 }
@@ -182,6 +188,9 @@ impl Folder {
                 statistics: Mutex::default(),
                 save_policy: Mutex::default(),
                 rewrites: Semaphore::new(1),
+                has_missed_partition: Mutex::default(),
+                sets: Mutex::default(),
+                stopped: Mutex::default(),
             };
             folder.remove_garbage()?;
             if folder.list_process()? && needs_repair {
@@ -324,6 +333,11 @@ impl Folder {
         self.state.lock().node.processes.iter().copied().collect()
     }
 
+    /// Makes this process the first to be forgotten. Otherwise a loop of restarts would displace the one that was given up.
+    pub fn record_refused_start(&self) {
+        self.state.lock().node.processes.sort_by_key(|&it| it != self.start.process);
+    }
+
     /// The latest time that the earlier processes may have used.
     pub fn previous_time_ceiling_ms(&self) -> u64 {
         self.previous_time_ceiling_ms
@@ -353,6 +367,7 @@ impl Folder {
     /// # Errors
     /// The old map may still be the saved one.
     pub async fn save_map(self: &Arc<Self>, map: Arc<ClusterMap>) -> Result<(), FileError> {
+        self.record_contact(&map);
         if self.needs(&map) { self.change(|this| this.write_map(Some(map))).await } else { Ok(()) }
     }
 
@@ -372,6 +387,7 @@ impl Folder {
             None => self.map(),
         };
         let Some(map) = map else { return Ok(()) };
+        self.set_aside_if_missed(&map)?;
         self.named(MAP_FILE, node_file::write(self, MAP_FILE, &map.encode()))?;
         let mut state = self.state.lock();
         if !map.persistence.is_on() || state.node.promises.generation <= map.epoch.generation {
@@ -434,6 +450,7 @@ impl Folder {
         self.change(move |this| {
             let results =
                 [this.remove_garbage(), this.find_deleted(), this.remove_obsolete().map(drop)];
+            let _only_for_status = this.list_sets();
             let space = this.measure_space();
             let low = space.filter(|it| it.free_bytes < needed_bytes + reserve_bytes(*it));
             let mut statistics = this.statistics.lock();
@@ -575,6 +592,7 @@ impl Folder {
     pub async fn close(self: &Arc<Self>, has_left: bool) -> Result<(), FileError> {
         let close = move |this: &Self| {
             while this.remove_obsolete()? {}
+            this.stopped.lock().insert(this.start.process);
             this.write_final_marks()?;
             let is_empty = this.state.lock().node_file().files.is_empty();
             if has_left && is_empty && this.map().is_some() {

@@ -23,7 +23,7 @@ use crate::replica::{RaftReplica, position};
 const NOTE_PREFIX: &str = "started-";
 
 pub(super) struct StartRecord {
-    process: NodeId,
+    pub(super) process: NodeId,
     is_listed: AtomicBool,
     /// See [`Folder::require_map`].
     map_epoch: Mutex<Epoch>,

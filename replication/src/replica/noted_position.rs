@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use openraft::EntryPayload;
-use scatterhoard_ring::{Epoch, LogPosition, MapChange};
+use scatterhoard_ring::{Epoch, Feature, LogPosition, MapChange};
 use tokio::sync::{Notify, watch};
 
 use super::{RaftReplica, ReplicaSpec, position};
@@ -16,9 +16,11 @@ use crate::raft::LogId;
 /// Interval at which the noted epoch is lowered, if the last entries have turned out to change nothing.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Saves the end of a log, and an upper bound for the epochs of its changes. The future ends when no file states less.
-pub type PositionWriter =
-    Arc<dyn Fn(&ReplicaSpec, LogPosition, Epoch) -> BoxFuture<'static, ()> + Send + Sync>;
+/// Saves the end of a log, an upper bound for the epochs of its changes, and one for those that are
+/// [binding](MapChange::is_binding) if the cluster version has that. The future ends when no file states less.
+pub type PositionWriter = Arc<
+    dyn Fn(&ReplicaSpec, LogPosition, Epoch, Option<Epoch>) -> BoxFuture<'static, ()> + Send + Sync,
+>;
 
 #[derive(Default)]
 pub(crate) struct NotedPosition {
@@ -52,7 +54,8 @@ impl RaftReplica {
             loop {
                 let end = self.log.last_log_id().map(position);
                 if let Some(end) = end {
-                    write(&self.spec, end, self.epoch_max(end, &maps)).await;
+                    let binding = self.binding_epoch_max(end, &maps);
+                    write(&self.spec, end, self.epoch_max(end, &maps), binding).await;
                 }
                 noted.end.send_modify(|it| *it = end.max(*it));
                 self.log.record_synced(end);
@@ -73,6 +76,27 @@ impl RaftReplica {
             is_applied && map.epoch.generation == self.spec.generation && !maps.may_be_revoked(map)
         });
         map.map_or(Epoch { generation: self.spec.generation, index: end.index }, |it| it.epoch)
+    }
+
+    /// `None` if it is unknown, as during the installation of a snapshot.
+    fn binding_epoch_max(&self, end: LogPosition, maps: &ClusterMapWatch) -> Option<Epoch> {
+        let applied = self.applied_index();
+        let generation = self.spec.generation;
+        let map = maps.newest().filter(|map| {
+            map.versions.allows(Feature::Ancestry)
+                && map.epoch.generation == generation
+                && !maps.may_be_revoked(map)
+        })?;
+        let mut binding = map.history.binding;
+        for index in applied + 1..=end.index {
+            if let EntryPayload::Normal(it) =
+                self.log.entries_after(index - 1, index, 0).pop()?.payload
+                && MapChange::decode(&it.0).ok()?.is_binding()
+            {
+                binding = binding.max(Epoch { generation, index });
+            }
+        }
+        Some(binding)
     }
 
     /// Returns true if the controller's log finishes a reshape after this epoch. A recovery drops the log from there on.

@@ -4,6 +4,7 @@
 
 mod files;
 
+use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -74,6 +75,8 @@ pub struct SimDisk(Arc<Mutex<State>>);
 
 struct State {
     files: Files,
+    /// The sets of files that were set aside. Each appears in one step, and takes no space.
+    sets: BTreeMap<String, SimDisk>,
     rng: StdRng,
     latency: Range<Duration>,
     capacity_bytes: u64,
@@ -111,6 +114,7 @@ impl SimDisk {
     pub fn new(seed: u64) -> Self {
         Self(Arc::new(Mutex::new(State {
             files: Files::default(),
+            sets: BTreeMap::new(),
             rng: StdRng::seed_from_u64(seed),
             latency: LATENCY,
             capacity_bytes: CAPACITY_BYTES,
@@ -162,6 +166,19 @@ impl SimDisk {
     #[must_use]
     pub fn names(&self, part: &str) -> Vec<String> {
         self.0.lock().files.names().into_iter().filter(|name| name.contains(part)).collect()
+    }
+
+    /// Returns true if any file has this text.
+    #[must_use]
+    pub fn contains(&self, text: &str) -> bool {
+        self.0.lock().files.contains(text.as_bytes())
+            || self.sets_aside().iter().any(|it| it.contains(text))
+    }
+
+    /// The sets of files that were set aside, each as a data folder.
+    #[must_use]
+    pub fn sets_aside(&self) -> Vec<Self> {
+        self.0.lock().sets.values().cloned().collect()
     }
 
     /// The size of all files.
@@ -299,6 +316,25 @@ impl Disk for SimDisk {
     fn sync_folder(&self) -> io::Result<()> {
         let mut state = self.begin_change()?;
         state.fail_if(DiskFault::Syncs).inspect(|()| state.files.sync_names())
+    }
+
+    fn set_aside(&self, set: &str, names: &[String]) -> io::Result<()> {
+        let mut state = self.begin_change()?;
+        state.fail_if(DiskFault::NewPartitionFiles)?;
+        let kept = Self::new(0);
+        for name in names {
+            kept.create(name)?.append(&state.files.named(name)?.bytes)?;
+        }
+        state.sets.insert(set.to_owned(), kept);
+        Ok(())
+    }
+
+    fn sets(&self) -> io::Result<Vec<String>> {
+        Ok(self.0.lock().sets.keys().cloned().collect())
+    }
+
+    fn remove_set(&self, set: &str) -> io::Result<()> {
+        self.begin_change().map(|mut state| drop(state.sets.remove(set)))
     }
 
     fn space(&self) -> io::Result<DiskSpace> {

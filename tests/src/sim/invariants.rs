@@ -128,6 +128,11 @@ impl Invariants {
         state.versions = versions::Versions::default();
     }
 
+    /// Ends the checks that assume one history.
+    pub(super) fn end(&self) {
+        self.0.borrow_mut().invariants.clear();
+    }
+
     /// Records that a host has a new process.
     pub(super) fn process_started(&self, host: usize, version_max: ClusterVersion) {
         let mut state = self.0.borrow_mut();
@@ -190,7 +195,8 @@ impl Invariants {
     /// # Errors
     /// The deviation.
     pub(super) fn check_readiness(&self, members_count: usize) -> Result<(), String> {
-        self.0.borrow().memberships.check_readiness(members_count)
+        let State { invariants, memberships, .. } = &*self.0.borrow();
+        if invariants.is_empty() { Ok(()) } else { memberships.check_readiness(members_count) }
     }
 
     /// Returns true if the loss of any one process cannot lose acknowledged writes.

@@ -66,6 +66,18 @@ impl Cluster {
         replies
     }
 
+    /// As [`Self::send_once`], to a node that may have ended. The reply is then `"lost"`.
+    pub fn try_send(&mut self, node: usize, words: &str) -> String {
+        let to = SocketAddr::new(self.ip_of(node), Port::AnyKey.number());
+        let Ok(opened) = self.run(TEST_CLIENT_HOST, RedisConnection::open(to)) else {
+            return "lost".to_owned();
+        };
+        let connection = Connection(Rc::new(RefCell::new(Some(opened))));
+        let replies = self.send_command(&connection, words);
+        self.close_connection(&connection);
+        replies
+    }
+
     /// Sends a command that is answered only with push messages, such as `SUBSCRIBE`.
     pub fn send_without_reply(&mut self, connection: &Connection, words: &str) {
         let command = encode_command(&words.split(' ').collect::<Vec<_>>());

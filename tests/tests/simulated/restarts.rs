@@ -234,12 +234,41 @@ fn a_recent_contact_does_not_outweigh_positions_that_are_ahead() {
         with_key(Cluster::builder(3).partitions(1).replace_after(60 * SECOND).build(70));
     cluster.isolate(3);
     cluster.wait_until("the others decide", |it| it.send_once(1, CONTINUE) == "OK");
+    // The new database is a generation.
+    cluster.send_once(1, "SELECT 1\nSET k v");
     cluster.end_processes(&[1, 2], Outage::PowerCut);
     cluster.wait(4 * SECOND);
     cluster.heal();
     [1, 2].into_iter().for_each(|node| cluster.restart(node));
     cluster.wait(6 * SECOND);
     assert!(cluster.lost_groups(3).contains("has the last decisions of"), "{Durability}");
-    ["n1", "n2"].into_iter().for_each(|name| cluster.confirm_ended(3, name).unwrap());
+    assert!(cluster.run_named_command(3));
     assert_serves(&mut cluster, 3);
+}
+
+#[test]
+fn a_survivor_of_a_short_cut_continues_unless_it_has_missed_a_member_or_a_generation() {
+    let mut cluster =
+        with_key(Cluster::builder(3).partitions(3).replace_after(30 * SECOND).build(72));
+    cluster.isolate(3);
+    cluster.wait_until("the others decide", |it| it.send_once(1, CONTINUE) == "OK");
+    cluster.wait(5 * SECOND);
+    cluster.end_processes(&[1, 2], Outage::Kill);
+    cluster.heal();
+    [1, 2].into_iter().for_each(|node| cluster.restart(node));
+    assert_serves(&mut cluster, 3);
+}
+
+#[test]
+fn status_names_the_command_for_an_only_voter_that_fails_during_a_reboot() {
+    let mut cluster = three_nodes(73);
+    cluster.end_processes(&[3], Outage::Stop);
+    cluster.wait_stable();
+    let voter = cluster.controller_leader();
+    cluster.kill(voter);
+    cluster.restart(3);
+    cluster.wait(12 * SECOND);
+    assert!(cluster.nodes_at_generation(2).is_empty(), "{Durability} the voter may be alive");
+    assert!(cluster.run_named_command(3 - voter));
+    assert_serves(&mut cluster, 3 - voter);
 }

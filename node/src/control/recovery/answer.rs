@@ -8,7 +8,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use scatterhoard_cluster::{RpcError, Target};
-use scatterhoard_ring::{ClusterId, ClusterMap, Epoch, Feature, FolderInfo, LastPositions, NodeId};
+use scatterhoard_ring::{
+    ClusterId, ClusterMap, Epoch, Feature, FolderInfo, LastPositions, MeetingAction, NodeId,
+};
 use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -18,6 +20,7 @@ use super::listed;
 use super::positions::PositionsRequest;
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
+use crate::control::forks::{self, Ancestry};
 use crate::control::join_requests;
 use crate::control::membership;
 use crate::control::messages::{
@@ -72,6 +75,12 @@ pub(crate) struct Answer {
     /// From a request of its own.
     #[serde(skip)]
     pub(super) inherited: Option<LastPositions>,
+    /// From a request of its own, too.
+    #[serde(skip)]
+    pub(super) ancestry: Option<Ancestry>,
+    /// It has another history, so it counts like a node of another cluster.
+    #[serde(skip)]
+    pub(crate) is_fork: bool,
 }
 
 impl Versioned for Answer {}
@@ -123,6 +132,8 @@ impl Answer {
             accepts_damage: false,
             contacts: BTreeSet::new(),
             inherited: None,
+            ancestry: None,
+            is_fork: false,
         }
     }
 
@@ -157,13 +168,44 @@ impl Answer {
         })
     }
 
-    pub(super) fn is_foreign(&self, map: &ClusterMap) -> bool {
-        self.cluster.is_some_and(|cluster| cluster != map.cluster)
+    pub(crate) fn is_foreign(&self, map: &ClusterMap) -> bool {
+        self.is_fork || self.cluster.is_some_and(|cluster| cluster != map.cluster)
     }
 }
 
 /// Queries the process that is bound to an address, which may be this one.
 pub(crate) async fn query(
+    core: &ControlContext,
+    map: &ClusterMap,
+    addr: SocketAddr,
+) -> Result<Answer, CallError> {
+    if addr == core.shared.endpoints.peer {
+        let ancestry = Some(forks::own_ancestry(core));
+        return Ok(Answer { ancestry, ..query_copies(core, map, addr).await? });
+    }
+    let exchange = async {
+        match map.versions.allows(Feature::Ancestry) {
+            true => call(core, addr, forks::own_ancestry(core)).await.map(Some),
+            false => Ok(None),
+        }
+    };
+    let (answer, ancestry) = tokio::join!(biased; query_copies(core, map, addr), exchange);
+    let mut answer = answer?;
+    answer.ancestry = match ancestry {
+        // It may be no member, and have an earlier release.
+        Err(CallError::NotExecuted(RpcError::Refused(_))) => None,
+        Ok(Some(it)) if it.node != answer.info.node => {
+            Err(CallError::Unanswered(RpcError::NoReply))?
+        }
+        result => result?,
+    };
+    let action = answer.ancestry.as_ref().map(|it| forks::receive(core, addr, it));
+    answer.is_fork =
+        action == Some(MeetingAction::Ignore) || core.forks.is_fork(addr, answer.info.node);
+    Ok(answer)
+}
+
+async fn query_copies(
     core: &ControlContext,
     map: &ClusterMap,
     addr: SocketAddr,
@@ -212,7 +254,12 @@ async fn call<R: Request>(core: &ControlContext, addr: SocketAddr, request: R) -
 }
 
 /// Answers another node, and remembers it like one that searches for a cluster.
-pub(crate) fn handle_request(core: &ControlContext, request: &DiscoverRequest) -> Answer {
+pub(crate) fn handle_request(
+    core: &ControlContext,
+    from: NodeId,
+    request: &DiscoverRequest,
+) -> Answer {
+    core.recovery.record_caller(from, request.addr);
     join_requests::handle_discover(core, request);
     if core
         .shared
@@ -260,6 +307,8 @@ fn own_answer(core: &ControlContext) -> Answer {
         accepts_damage: storage.is_some_and(|it| it.accepts_damage()),
         contacts: core.recovery.searching(),
         inherited: None,
+        ancestry: None,
+        is_fork: false,
     }
 }
 

@@ -28,10 +28,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::collect::Collection;
-use super::{next_generation, node_name};
+use super::{answer, next_generation, node_name, record_of};
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
-use crate::control::messages::PromiseRequest;
+use crate::control::messages::{ClockRequest, PromiseRequest};
 use crate::peer::request::{CallError, Request, requests};
 
 /// Timeouts of a request for a promise, and for one that is saved.
@@ -120,6 +120,10 @@ impl PromiseState {
         }
         candidates.insert((ballot.generation, ballot.node));
         Ok(())
+    }
+
+    pub(crate) fn supported(&self) -> Candidates {
+        self.1.lock().clone()
     }
 
     pub(super) fn highest(&self) -> Ballot {
@@ -235,7 +239,11 @@ pub(super) async fn win(
         save_promise(core, &request).await?;
         request_promises(core, collection, &nodes, request, SAVED_TIMEOUT).await?;
     } else if collection.controller_has_absent() {
-        let successors = collection.answers.by_address.iter().filter(|it| it.1.inherited.is_some());
+        let successors = collection
+            .answers
+            .by_address
+            .iter()
+            .filter(|it| it.1.inherited.is_some() && !it.1.is_fork);
         nodes.extend(successors.map(|(&addr, it)| (it.info.node, addr)));
         nodes.remove(&core.shared.node);
         let present = nodes.keys().copied().chain([core.shared.node]).collect();
@@ -260,11 +268,25 @@ async fn request_promises(
     let calls = nodes
         .iter()
         .map(|(&node, &addr)| request.call(&core.shared.peers, Target { node, addr }, by));
-    for (result, &node) in join_all(calls).await.into_iter().zip(nodes.keys()) {
+    let results = Vec::from_iter(join_all(calls).await.into_iter().zip(nodes.keys()));
+    let unanswered = results.iter().filter(|it| matches!(it.0, Err(CallError::Unanswered(_))));
+    *core.recovery.unpromising.lock() =
+        Some((Instant::now(), unanswered.map(|it| *it.1).collect()));
+    for (result, &node) in results {
         result
             .map_err(|error| PromiseError::NotGiven { node: collection.describe(node), error })?;
     }
     Ok(())
+}
+
+/// Must precede each promise, or its request stays unanswered. A candidate behind a firewall would start a controller that nobody
+/// can join. Before cluster version 5, a process without a map or a folder knows no address, and trusts the candidate.
+pub(crate) async fn reaches_candidate(core: &ControlContext, node: NodeId) -> bool {
+    let called = core.recovery.callers.lock().iter().find(|it| *it.1 == node).map(|it| *it.0);
+    let listed = core.shared.cluster_map.newest().and_then(|map| record_of(&map, node));
+    let Some(addr) = called.or(listed.map(|it| it.peer)) else { return true };
+    let by = Instant::now() + answer::TIMEOUT;
+    ClockRequest.call_once(&core.shared.peers, Target { node, addr }, by).await.is_ok()
 }
 
 /// Gives a promise if that is possible.
@@ -326,6 +348,7 @@ async fn save_promise(
     let Ballot { generation, node, .. } = request.promise.ballot;
     let storage = core.shared.storage.as_ref().zip(core.shared.cluster_map.newest());
     let (folder, map) = storage.map(|(it, map)| (&it.folder, map)).ok_or(PromiseError::NoFolder)?;
+    folder.record_contact(&map);
     // A failed disk may hang. Its folder gets the map and the promise when it works again.
     let must_save = !request.excused.contains(&core.shared.node);
     if must_save {

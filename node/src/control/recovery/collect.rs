@@ -16,6 +16,7 @@ use scatterhoard_ring::{
 use tokio::time::Instant;
 
 use super::answer::{self, Answer, TIMEOUT};
+use super::new_address::is_recorded;
 use super::{ended, listed, next_generation, node_name};
 use crate::control::context::ControlContext;
 use crate::control::join_list::Addresses;
@@ -39,7 +40,11 @@ pub(crate) struct Collection {
 pub(crate) enum CollectError {
     #[error("not a member of a cluster yet")]
     NoMap,
-    /// A newer cluster map had to be fetched first, or a node still verifies its files.
+    #[error(
+        "waits for {0}, which verifies its data files. After --replace-after without progress, it counts as absent"
+    )]
+    Verifying(String),
+    /// A newer cluster map had to be fetched first.
     #[error("nodes are starting, or the cluster map has just changed; retry")]
     Changing,
     /// No node that answered has that map. The nodes with it may hold any data.
@@ -48,7 +53,7 @@ pub(crate) enum CollectError {
 }
 
 /// The results of one round of queries, with that of this node.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Answers {
     pub(crate) by_address: BTreeMap<SocketAddr, Answer>,
     /// Addresses that do not talk to this node, with their reasons.
@@ -57,11 +62,11 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    /// The nodes that have a map of this cluster.
+    /// The nodes that have a map of this cluster, and of its history.
     pub(crate) fn of(&self, cluster: ClusterId) -> impl Iterator<Item = (SocketAddr, &Answer)> {
         self.by_address
             .iter()
-            .filter(move |(_, it)| it.cluster == Some(cluster))
+            .filter(move |(_, it)| it.cluster == Some(cluster) && !it.is_fork)
             .map(|(&addr, it)| (addr, it))
     }
 
@@ -86,10 +91,17 @@ impl Answers {
                 core.join_list.resolve(&core.shared.net, Instant::now() + TIMEOUT).await;
         }
         let mut known = &core.recovery.searching() | &this.join_list.resolved;
-        known.extend(listed(map).map(|(_, addr)| addr).chain([core.shared.endpoints.peer]));
+        let recorded = || listed(map).filter(|_| core.address.may_contact_members(&core.shared));
+        known.extend(recorded().map(|(_, addr)| addr).chain([core.shared.endpoints.peer]));
         this.add(core, map, known.iter().copied().collect()).await;
-        let contacts =
-            BTreeSet::from_iter(this.of(map.cluster).flat_map(|(_, it)| it.contacts.clone()));
+        // A newer map comes first: its addresses may be others.
+        if this.of(map.cluster).any(|(addr, it)| {
+            it.info.epoch <= map.epoch && (it.is_admitted || is_recorded(map, addr))
+        }) {
+            core.address.record_reached_cluster();
+        }
+        let mut contacts = BTreeSet::from_iter(recorded().map(|(_, addr)| addr));
+        contacts.extend(this.of(map.cluster).flat_map(|(_, it)| it.contacts.clone()));
         this.add(core, map, contacts.difference(&known).copied().collect()).await;
         this
     }
@@ -103,7 +115,8 @@ impl Answers {
             .then_some(resolved)
     }
 
-    /// Drops the folders from a history that an operator has given up: they are newer than the running controller.
+    /// Drops the folders from a history that an operator has given up: they are newer than the running controller. Before
+    /// cluster version 5, nothing else shows that.
     fn drop_abandoned(&mut self, core: &ControlContext, cluster: ClusterId) {
         let leaders = self.of(cluster).filter(|(_, it)| it.leads_controller);
         let Some(led) = leaders.map(|(_, it)| it.info.epoch).max() else { return };
@@ -124,7 +137,10 @@ impl Answers {
             }
             predecessors => !predecessors.is_subset(&given_up),
         };
-        let others = self.by_address.iter().filter(|(_, it)| it.info.node != core.shared.node);
+        let others = self
+            .by_address
+            .iter()
+            .filter(|(_, it)| it.info.node != core.shared.node && !it.is_fork);
         let relevant = others.map(|(&addr, it)| (addr, it)).filter(|&(addr, it)| {
             it.cluster == Some(map.cluster) || !map.persistence.is_on() && is_successor(addr, it)
         });
@@ -161,6 +177,10 @@ impl Answers {
             evidence.accepts_damage |= answer.accepts_damage;
             evidence.folders.extend(answer.folder.clone().map(|folder| (node, folder)));
             evidence.last_positions.extend(answer.inherited.clone().map(|last| (node, last)));
+            if let Some(ancestry) = &answer.ancestry {
+                evidence.stopped.extend(&ancestry.stopped);
+                evidence.binding.extend(ancestry.binding);
+            }
             evidence.has_tie_breaker |= answer.breaks_tie(map, addr);
             if map.lists(node) {
                 evidence.replicas.insert(node, answer.info.replicas.clone());
@@ -201,12 +221,14 @@ impl Collection {
             let name = node_name(&map, node);
             return Err(CollectError::UnknownMap { name, epoch: newer.info.epoch });
         }
+        if let Some((addr, it)) =
+            answers.of(map.cluster).find(|(_, it)| it.folder.is_none() && !it.path.is_empty())
+        {
+            let name = it.predecessors(&map, addr).first().map(|&node| node_name(&map, node));
+            return Err(CollectError::Verifying(name.unwrap_or_else(|| addr.to_string())));
+        }
         // The answer of this node may be from a later map, too.
-        let is_changing = |it: &Answer| {
-            it.folder.is_none() && !it.path.is_empty()
-                || it.folder.is_some() && it.info.epoch > map.epoch
-        };
-        if answers.of(map.cluster).any(|(_, it)| is_changing(it)) {
+        if answers.of(map.cluster).any(|(_, it)| it.folder.is_some() && it.info.epoch > map.epoch) {
             return Err(CollectError::Changing);
         }
         Ok(Self { evidence: answers.evidence(core, &map), cluster_map: map, answers })
@@ -216,6 +238,14 @@ impl Collection {
     pub(crate) fn decide(&mut self, group: GroupId, leaderless_for: Duration) -> Decision {
         self.evidence.leaderless_for = leaderless_for;
         decide(&self.cluster_map, group, &self.evidence).unwrap_or(Decision::Continue)
+    }
+
+    /// The same collection, as if these nodes had not answered.
+    pub(super) fn without(&self, core: &ControlContext, nodes: &BTreeSet<NodeId>) -> Self {
+        let mut answers = self.answers.clone();
+        answers.by_address.retain(|_, it| !nodes.contains(&it.info.node));
+        let cluster_map = Arc::clone(&self.cluster_map);
+        Self { evidence: answers.evidence(core, &cluster_map), cluster_map, answers }
     }
 
     /// The nodes that take part in a recovery, with their addresses.

@@ -9,13 +9,14 @@ use scatterhoard_cluster::Target;
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_replication::copy::{FileError, FileReader, FormatError};
 use scatterhoard_ring::{
-    ChangeError, ClusterMap, Decision, Feature, Generation, GroupId, PersistenceMode,
+    Ancestor, ChangeError, ClusterMap, Decision, Feature, Generation, GroupId, PersistenceMode,
 };
 use tracing::{error, warn};
 
 use super::ballot::{self, Ballot, PromiseError};
 use super::collect::Collection;
-use super::{next_generation, retire};
+use super::new_address::is_recorded;
+use super::{next_generation, record_of, retire};
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::messages::RecoverControllerRequest;
@@ -25,6 +26,12 @@ use crate::peer::request::Request as _;
 
 /// Pause before the first map is saved again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Time for which a node is left out after it has not answered a ballot: some rounds.
+const UNPROMISING_MAX: Duration = Duration::from_secs(10);
+
+/// Pods move at each start, and each map has 64 generations. The originals of other folders learn of the copies from these.
+const MOVED_COUNT_MAX: usize = 16;
 
 /// Reason why this node has not recovered the controller. A later attempt may succeed.
 #[derive(Debug, thiserror::Error)]
@@ -56,6 +63,9 @@ pub(crate) async fn advance(
     decision: Decision,
     make_map: impl FnOnce(&ClusterMap) -> Result<ClusterMap, ChangeError>,
 ) -> Result<Option<Arc<ClusterMap>>, Obstacle> {
+    let reduced = without_unpromising(core, collection, &decision);
+    let (collection, decision) =
+        reduced.as_ref().map_or((collection, decision), |it| (&it.0, it.1.clone()));
     let survivor = match decision {
         Decision::Continue => return Ok(None),
         Decision::Wait(reason) | Decision::AskOperator(reason) => {
@@ -105,6 +115,7 @@ pub(crate) async fn advance(
         {
             first.forget_voters();
         }
+        record_origin(core, collection, &mut first);
         Ok(first)
     };
     let Some(ballot) = ballot::win(core, collection).await? else { return Ok(None) };
@@ -112,6 +123,40 @@ pub(crate) async fn advance(
     let map = Arc::new(made.inspect_err(|_| core.recovery.promise.abandon(ballot))?);
     save(core, &map).await?;
     Ok(Some(map))
+}
+
+/// A node that cannot reach this candidate never promises. It counts as absent, if the others suffice.
+fn without_unpromising(
+    core: &ControlContext,
+    collection: &Collection,
+    decision: &Decision,
+) -> Option<(Collection, Decision)> {
+    let (at, nodes) = core.recovery.unpromising.lock().clone()?;
+    if nodes.is_empty()
+        || at.elapsed() > UNPROMISING_MAX
+        || *decision != Decision::Recover(Some(core.shared.node))
+    {
+        return None;
+    }
+    let mut reduced = collection.without(core, &nodes);
+    let next = reduced.decide(GroupId::Controller, collection.evidence.leaderless_for);
+    (next == *decision || matches!(next, Decision::Retire { .. })).then_some((reduced, next))
+}
+
+/// Adds to the first map of a generation which nodes were given up for it, and which folders have moved.
+fn record_origin(core: &ControlContext, collection: &Collection, first: &mut ClusterMap) {
+    let Some(Ancestor { given_up, moved, .. }) = first.history.ancestors.last_mut() else { return };
+    let map = &collection.cluster_map;
+    let nodes = &collection.evidence.given_up - &core.recovery.left.lock();
+    given_up.extend(nodes.into_iter().filter_map(|node| Some((node, record_of(map, node)?))));
+    if core.address.is_new(&core.shared) {
+        let elsewhere = collection.answers.of(map.cluster).filter(|it| !is_recorded(map, it.0));
+        let successions = elsewhere.flat_map(|(_, it)| {
+            let processes = it.folder.iter().flat_map(|folder| &folder.processes);
+            processes.filter(|&&old| map.lists(old)).map(|&old| (old, it.info.node))
+        });
+        moved.extend(successions.take(MOVED_COUNT_MAX));
+    }
 }
 
 /// Recovers the controller, if that is the next step and this member is responsible.

@@ -86,7 +86,8 @@ pub(crate) async fn confirm_ended(
 
 /// Reports to all members that a node has ended: its process will never vote again.
 pub(crate) async fn broadcast_ended(core: &Arc<ControlContext>, node: NodeId) {
-    let Some(map) = core.shared.cluster_map.newest() else { return };
+    let map = core.shared.cluster_map.newest();
+    let Some(map) = map.filter(|_| core.address.may_contact_members(&core.shared)) else { return };
     let others = map.members.values().filter(|it| it.node != core.shared.node && it.node != node);
     let by = Instant::now() + REPORT_TIMEOUT;
     let report = |addr| {
@@ -96,8 +97,17 @@ pub(crate) async fn broadcast_ended(core: &Arc<ControlContext>, node: NodeId) {
     join_all(others.map(|member| report(member.endpoints.peer))).await;
 }
 
+/// Handles the report of another node, which may be about itself.
+pub(crate) fn handle_report(core: &ControlContext, from: NodeId, node: NodeId) {
+    record_ended(core, node);
+    let ended = core.recovery.reported_ended();
+    let mut left = core.recovery.left.lock();
+    left.extend((from == node).then_some(node));
+    left.retain(|it| ended.contains(it));
+}
+
 /// Records that a node has ended, as another node or an operator reported.
-pub(crate) fn record_ended(core: &ControlContext, node: NodeId) {
+fn record_ended(core: &ControlContext, node: NodeId) {
     if node == core.shared.node {
         return error!("this node was declared as ended; restart it if the cluster removes it");
     }

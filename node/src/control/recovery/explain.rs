@@ -5,9 +5,19 @@ use std::collections::BTreeSet;
 use scatterhoard_ring::{NodeId, Reason};
 
 use super::collect::Collection;
-use super::{listed, node_name};
+use super::{listed, node_name, record_of};
 
 const CONTINUE: &str = "`CONFIG SET lost-majority continue` (--lost-majority)";
+
+/// The command that gives up these nodes, for a shell.
+pub(super) fn ended_command(names: impl Iterator<Item = String>) -> String {
+    let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.:".contains(it);
+    let flags = names.map(|name| match name.chars().all(is_plain) && !name.starts_with('-') {
+        true => format!(" --ended {name}"),
+        false => format!(" --ended='{}'", name.replace('\'', r"'\''")),
+    });
+    format!("`hoard recover{}`", String::from_iter(flags))
+}
 
 impl Collection {
     /// The rest of a sentence about a group.
@@ -19,13 +29,15 @@ impl Collection {
         match reason {
             Reason::Absent(nodes) if self.cluster_map.persistence.is_on() => format!(
                 "waits for {}. Start each node with its newest folder. If a process or folder is gone for ever, \
-                 and not only unreachable from here: `hoard recover --ended NAME`",
-                all(nodes)
+                 and not only unreachable from here: {}",
+                all(nodes),
+                self.command(nodes)
             ),
-            Reason::Absent(nodes) => {
-                let names = Vec::from_iter(nodes.iter().map(|&node| self.describe(node)));
-                format!("waits for {}", names.join(", "))
-            }
+            Reason::Absent(nodes) => format!(
+                "waits for {}. If a process has ended, and is not only unreachable from here: {}",
+                Vec::from_iter(nodes.iter().map(|&node| self.describe(node))).join(", "),
+                self.command(&(nodes | &self.evidence.unwitnessed))
+            ),
             Reason::Expected(nodes) => format!(
                 "waits for {}. After --replace-after, it continues with the other copies, which have all writes",
                 all(nodes)
@@ -58,15 +70,35 @@ impl Collection {
             }
             Reason::Ahead(node) => format!(
                 "waits for an operator: no node that answers has the last decisions of {}. If no other node runs, give \
-                 them up: `hoard recover --ended NAME`",
-                self.describe(*node)
+                 them up: {}",
+                self.describe(*node),
+                self.command_for_ended(*node)
             ),
             Reason::Unwitnessed(node) => format!(
                 "waits for an operator: {} was unreachable before it ended, and later decisions of the \
-                 controller may be unknown",
-                self.describe(*node)
+                 controller may be unknown. If no other node runs, give them up: {}",
+                self.describe(*node),
+                self.command_for_ended(*node)
             ),
         }
+    }
+
+    /// Without folders, a name selects only one process, so the others with it go by their ids.
+    fn command(&self, nodes: &BTreeSet<NodeId>) -> String {
+        let map = &self.cluster_map;
+        let name = |&node: &NodeId| {
+            let is_clear = |name: &String| {
+                map.persistence.is_on() || map.member_named(name).is_none_or(|it| it.node == node)
+            };
+            record_of(map, node).map(|it| it.name).filter(is_clear).unwrap_or(node.to_string())
+        };
+        ended_command(BTreeSet::from_iter(nodes.iter().map(name)).into_iter())
+    }
+
+    /// The other ended processes would be the next reasons to wait.
+    fn command_for_ended(&self, node: NodeId) -> String {
+        let open = self.evidence.ended.difference(&self.evidence.given_up).copied();
+        self.command(&open.filter(|&it| self.cluster_map.lists(it)).chain([node]).collect())
     }
 
     /// The name of a node, or its peer address if the map has none.
@@ -88,6 +120,9 @@ impl Collection {
             _ if !map.persistence.is_on() => name,
             _ if self.evidence.has_folder_of(node) => {
                 format!("proof that {name} has ended, since its folder is at another address")
+            }
+            (Some(it), None) if it.is_fork => {
+                format!("the data folder of {name}, since {} there has another history", it.path)
             }
             (Some(it), None) if it.is_admitted && it.is_foreign(map) => format!(
                 "the data folder of {name}, where another cluster now serves clients from {}: stop that node, and \

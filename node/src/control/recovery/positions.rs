@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use scatterhoard_ring::{Generation, GroupId, LastPositions};
+use scatterhoard_ring::{Epoch, Generation, GroupId, LastPositions, NodeId};
 use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -36,6 +36,27 @@ impl Versioned for PositionsResponse {}
 
 requests! { Positions on Control: PositionsRequest as Empty => PositionsResponse as Bincode; }
 
+/// The content of the file.
+#[derive(Clone, Default, PartialEq, Serialize)]
+struct Noted {
+    #[serde(flatten)]
+    last: LastPositions,
+    #[serde(flatten)]
+    later: LaterFields,
+}
+
+/// The fields of cluster version 5. They are parsed separately, because `flatten` cannot read the 128 bits of a cluster id.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct LaterFields {
+    /// See [`Evidence::binding`](scatterhoard_ring::Evidence::binding). `None`: any change may be binding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    binding: Option<Epoch>,
+}
+
+fn parse(text: &str) -> serde_json::Result<Noted> {
+    Ok(Noted { last: serde_json::from_str(text)?, later: serde_json::from_str(text)? })
+}
+
 #[derive(Clone, Copy)]
 enum FileState {
     /// It has this number of changes.
@@ -47,9 +68,9 @@ enum FileState {
 
 /// The positions of this process and of its predecessor.
 pub(crate) struct Positions {
-    inherited: OnceLock<LastPositions>,
+    inherited: OnceLock<Noted>,
     /// With the number of changes.
-    own: watch::Sender<(u64, LastPositions)>,
+    own: watch::Sender<(u64, Noted)>,
     file: watch::Sender<FileState>,
 }
 
@@ -66,11 +87,16 @@ impl Positions {
         self.inherited
             .get()
             .filter(|_| !matches!(*self.file.borrow(), FileState::Untouched))
-            .cloned()
+            .map(|it| it.last.clone())
+    }
+
+    /// The previous process, with the bound for its binding changes.
+    pub(crate) fn inherited_binding(&self) -> Option<(NodeId, Epoch)> {
+        self.inherited.get().and_then(|it| Some((it.last.node, it.later.binding?)))
     }
 
     /// The future ends when no file states less about this process.
-    fn update(&self, change: impl FnOnce(&mut LastPositions)) -> BoxFuture<'static, ()> {
+    fn update(&self, change: impl FnOnce(&mut Noted)) -> BoxFuture<'static, ()> {
         self.own.send_if_modified(|(count, own)| {
             let before = own.clone();
             change(own);
@@ -89,7 +115,7 @@ impl Positions {
 
     /// Returns true if no later process at this address can support another candidate with the positions that count.
     pub(super) async fn note_promise(&self, generation: Generation, uses_inherited: bool) -> bool {
-        let noted = self.update(|it| it.promised = generation.max(it.promised));
+        let noted = self.update(|it| it.last.promised = generation.max(it.last.promised));
         timeout(TIMEOUT, noted).await.is_ok() && (!uses_inherited || self.inherited().is_some())
     }
 }
@@ -102,22 +128,24 @@ pub(crate) async fn start(core: &Arc<ControlContext>) {
     let name = format!("{}.positions.json", file_stem(core.shared.endpoints.peer));
     let positions = Arc::clone(&core.recovery.positions);
     if let Ok(Ok(text)) = timeout(TIMEOUT, dir.read(&name)).await {
-        match serde_json::from_str(&text) {
+        match parse(&text) {
             Ok(last) => drop(positions.inherited.set(last)),
             Err(error) => warn!(path = %dir.path(&name).display(), %error, "damaged file ignored"),
         }
     }
-    positions.own.send_modify(|(_, own)| own.node = core.shared.node);
+    positions.own.send_modify(|(_, own)| own.last.node = core.shared.node);
     positions.file.send_replace(FileState::Written(0));
     core.shared.spawn(write_changes(Arc::clone(&positions), positions.own.subscribe(), dir, name));
-    core.partitions.groups.set_position_writer(Arc::new(move |spec, end, epoch| {
-        positions.update(|it| {
+    core.partitions.groups.set_position_writer(Arc::new(move |spec, end, epoch, binding| {
+        positions.update(|Noted { last: it, later }| {
             it.cluster = spec.cluster;
             if it.end_of(spec.group) <= Some((spec.generation, end)) {
                 it.logs.retain(|log| log.0 != spec.group);
                 it.logs.push((spec.group, spec.generation, end));
                 it.epoch = epoch;
+                later.binding = binding;
             }
+            later.binding = later.binding.zip(binding).map(|(old, new)| old.max(new));
             it.epoch = epoch.max(it.epoch);
         })
     }));
@@ -133,15 +161,15 @@ pub(crate) async fn note_stop(core: &ControlContext) {
         return;
     };
     let noted = core.recovery.positions.update(|it| {
-        it.cluster = map.cluster;
-        it.logs.extend(logs);
+        it.last.cluster = map.cluster;
+        it.last.logs.extend(logs);
     });
     let _counts_as_a_crash = timeout(TIMEOUT, noted).await;
 }
 
 async fn write_changes(
     positions: Arc<Positions>,
-    mut own: watch::Receiver<(u64, LastPositions)>,
+    mut own: watch::Receiver<(u64, Noted)>,
     dir: Arc<dyn StateDir>,
     name: String,
 ) {
@@ -189,7 +217,7 @@ mod tests {
     async fn inherited_positions_count_after_a_slow_deletion_but_not_after_a_failed_one() {
         for result in [Ok(()), Err(std::io::ErrorKind::ReadOnlyFilesystem)] {
             let positions = Positions::default();
-            positions.inherited.set(LastPositions::default()).unwrap();
+            positions.inherited.get_or_init(Noted::default);
             let removal = tokio::time::sleep(2 * TIMEOUT).map(|()| Ok(result?));
             assert!(!clear(&positions, removal.boxed()).await);
             assert_eq!(positions.inherited().is_some(), result.is_ok());

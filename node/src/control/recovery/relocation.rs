@@ -20,19 +20,14 @@ use crate::peer::request::Request as _;
 use crate::storage::Storage;
 
 impl Collection {
-    /// Counts all members as ended, if only a start with a new cluster id may do that. Returns true in this case.
-    pub(crate) fn relocate(&mut self) -> bool {
+    /// Returns true if a start with a new cluster id may count all members as ended.
+    pub(crate) fn may_relocate(&self) -> bool {
         let (map, answers) = (&self.cluster_map, &self.answers);
-        let relocates = map.versions.allows(Feature::RecoveryRecords)
-            && map.members.keys().any(|it| !self.evidence.ended.contains(it))
+        map.versions.allows(Feature::RecoveryRecords)
             && self.evidence.replicas.is_empty()
             && self.evidence.has_all_stopped_folders(map)
             && answers.join_list.unresolved.is_empty()
-            && answers.join_list.resolved.iter().all(|it| answers.by_address.contains_key(it));
-        if relocates {
-            self.evidence.ended.extend(map.members.keys());
-        }
-        relocates
+            && answers.join_list.resolved.iter().all(|it| answers.by_address.contains_key(it))
     }
 
     /// Completes the first map of such a start.
@@ -48,7 +43,9 @@ impl Collection {
         let has_promised = folder.update_promises(|it| !it.candidates.is_empty());
         let mut must_retry = false;
         for (&addr, answer) in &self.answers.by_address {
-            if !answer.is_foreign(own) || answer.info.epoch.generation <= own.epoch.generation {
+            if answer.cluster.is_none_or(|it| it == own.cluster)
+                || answer.info.epoch.generation <= own.epoch.generation
+            {
                 continue;
             }
             let to = Target { node: NodeId::new(0), addr };

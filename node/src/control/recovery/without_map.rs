@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::ended::{self, ConfirmError};
+use super::explain::ended_command;
 use crate::control::bootstrap::DiscoveryRound;
 use crate::control::context::ControlContext;
 use crate::peer::request::{CallResult, Request as _, requests};
@@ -64,14 +65,19 @@ impl MissingNodes {
     }
 
     /// The rest of a sentence about the controller.
-    fn explain(&self) -> Option<String> {
+    pub(crate) fn explain(&self) -> Option<String> {
         let State { missing, ended, .. } = &*self.0.lock();
-        let texts = missing.iter().filter(|it| !ended.contains(it.0)).map(|(addr, name)| {
+        let open = missing.iter().filter(|it| !ended.contains(it.0));
+        let command =
+            ended_command(open.clone().map(|(addr, name)| name.as_ref().unwrap_or(addr).clone()));
+        let texts = open.map(|(addr, name)| {
             name.as_ref().map_or_else(|| addr.clone(), |name| format!("{name} ({addr})"))
         });
         let nodes = Vec::from_iter(texts).join(", ");
         (!nodes.is_empty()).then(|| {
-            format!("waits for {nodes}. No other node has data, so `hoard recover --ended NAME` starts an empty cluster")
+            format!(
+                "waits for {nodes}. No other node has data, so {command} starts an empty cluster"
+            )
         })
     }
 }

@@ -39,6 +39,12 @@ impl Cluster {
         self.host(node).disk().expect("the node has a disk")
     }
 
+    /// Returns true if a node has `--data-dir`.
+    #[must_use]
+    pub fn has_disk(&self, node: usize) -> bool {
+        self.host(node).disk().is_some()
+    }
+
     /// Changes the disk of a node whose process has ended or not yet begun. `None`: no `--data-dir`.
     pub fn mount(&mut self, node: usize, disk: Option<SimDisk>) {
         self.record_event(format!("the disk of n{node} is changed"));
@@ -242,6 +248,15 @@ impl Cluster {
     pub fn confirm_ended(&mut self, node: usize, name: &str) -> Result<(), String> {
         let request = self.request(node, format!("/api/node-ended?node={name}"));
         self.wait_task(&request)
+    }
+
+    /// Runs the first `hoard recover --ended` that the status of a node names. Returns true if that succeeds.
+    pub fn run_named_command(&mut self, node: usize) -> bool {
+        let status = self.http(node, "GET", "/api/status");
+        let rest = status.split_once("`hoard recover --ended ").and_then(|it| it.1.split_once('`'));
+        rest.is_some_and(|(names, _)| {
+            names.split(" --ended ").all(|name| self.confirm_ended(node, name).is_ok())
+        })
     }
 
     /// Sends `hoard recover --accept-damage` to a node.

@@ -90,6 +90,11 @@ impl Cluster {
         self.invariants.reset();
     }
 
+    /// Ends the invariant checks, before an operator causes a second history.
+    pub fn end_invariants(&mut self) {
+        self.invariants.end();
+    }
+
     /// Returns the reasons that a node reports for not serving clients.
     pub fn unready_reasons(&mut self, node: usize) -> String {
         let ip = self.host(node).ip;

@@ -80,6 +80,11 @@ impl Files {
         self.names.keys().cloned().collect()
     }
 
+    pub(super) fn contains(&self, part: &[u8]) -> bool {
+        let mut contents = self.names.values().map(|inode| &self.files[inode.0].bytes);
+        contents.any(|bytes| bytes.windows(part.len()).any(|it| it == part))
+    }
+
     pub(super) fn used_bytes(&self) -> u64 {
         self.names.values().map(|inode| self.files[inode.0].bytes.len() as u64).sum()
     }

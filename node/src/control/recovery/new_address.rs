@@ -1,0 +1,127 @@
+//! The start from a folder at an address that its map lacks. The folder may be a copy, and the original cluster running.
+//!
+//! So the node must reach its cluster through `--join` or a caller. Until then, it only fetches the maps at the old addresses, which
+//! tells the nodes there nothing, and adopts none of them.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::future::join_all;
+use scatterhoard_cluster::Target;
+use scatterhoard_ring::{ClusterMap, NodeId, Place, Side};
+use tokio::time::Instant;
+
+use super::answer::TIMEOUT;
+use super::collect::Collection;
+use super::{listed, record_of};
+use crate::control::context::ControlContext;
+use crate::control::messages::FetchMapRequest;
+use crate::peer::request::Request as _;
+use crate::shared::Shared;
+
+/// The peer address of this node, compared with the map in its folder.
+pub(crate) struct OwnAddress {
+    is_new: bool,
+    has_reached_cluster: AtomicBool,
+}
+
+/// Returns true if the map has a process at this address.
+pub(super) fn is_recorded(map: &ClusterMap, addr: SocketAddr) -> bool {
+    listed(map).any(|it| it.1 == addr)
+        || map.recovery.tie_breaker.as_ref().is_some_and(|it| it.1.peer == addr)
+}
+
+impl OwnAddress {
+    pub(crate) fn new(shared: &Shared) -> Self {
+        let saved = shared.cluster_map.newest();
+        let is_new = saved.is_some_and(|map| !is_recorded(&map, shared.endpoints.peer));
+        Self { is_new, has_reached_cluster: false.into() }
+    }
+
+    /// Returns true while this node starts at a new address.
+    pub(crate) fn is_new(&self, shared: &Shared) -> bool {
+        self.is_new && !shared.is_admitted()
+    }
+
+    /// Returns true if this node may use the addresses in its map.
+    pub(crate) fn may_contact_members(&self, shared: &Shared) -> bool {
+        !self.is_new(shared) || self.has_reached_cluster.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn record_reached_cluster(&self) {
+        self.has_reached_cluster.store(true, Ordering::SeqCst);
+    }
+}
+
+/// The same rule for an original: returns true if a descendant has started at new addresses without this node, and its sender is
+/// neither in `--join` nor in the map.
+pub(crate) fn may_be_copy(core: &ControlContext, other: &Side, sender: SocketAddr) -> bool {
+    let Some(map) = core.shared.cluster_map.newest() else { return false };
+    let has_promised = |creator| {
+        let mut folders = core.shared.storage.iter().map(|it| &it.folder);
+        folders.any(|folder| folder.update_promises(|it| it.candidates.contains_key(&creator)))
+    };
+    let mut later = other.ancestors.iter().filter(|it| map.epoch.generation < it.id.0);
+    later.any(|it| !it.moved.is_empty() && !has_promised(it.id.1))
+        && !core.address.is_new(&core.shared)
+        && !is_recorded(&map, sender)
+        && !core.join_list.latest().contains(&sender)
+}
+
+/// The findings at the old addresses.
+pub(crate) struct Probe {
+    pub(crate) place: Place,
+    /// An address at which the cluster answers.
+    pub(crate) original: Option<SocketAddr>,
+    /// The address at which an earlier process of this folder still runs.
+    pub(crate) former_at: Option<SocketAddr>,
+}
+
+/// `former`: the earlier processes of the folder.
+pub(crate) async fn probe(
+    core: &ControlContext,
+    collection: &Collection,
+    former: &BTreeSet<NodeId>,
+) -> Probe {
+    if core.address.may_contact_members(&core.shared) {
+        return Probe { place: Place::Known, original: None, former_at: None };
+    }
+    let own = &collection.cluster_map;
+    let last = Vec::from_iter(listed(own).filter(|it| former.contains(&it.0)));
+    let fetch = |(node, addr)| async move {
+        let by = Instant::now() + TIMEOUT;
+        Some((
+            addr,
+            FetchMapRequest.call(&core.shared.peers, Target { node, addr }, by).await.ok()?,
+        ))
+    };
+    let list = &collection.answers.join_list;
+    let old = listed(own).filter(|it| !list.resolved.contains(&it.1));
+    let (any, running) = tokio::join!(
+        join_all(old.map(|(_, addr)| fetch((NodeId::default(), addr)))),
+        join_all(last.iter().copied().map(fetch)),
+    );
+    let maps = Vec::from_iter(any.into_iter().flatten().filter(|it| it.1.cluster == own.cluster));
+    let is_missed = |&(node, old): &(NodeId, SocketAddr)| {
+        maps.iter().all(|(addr, map)| *addr != old && misses(map, own, node))
+    };
+    let has_list = !list.unresolved.is_empty()
+        || list.resolved.iter().any(|&it| it != core.shared.endpoints.peer);
+    let place = match maps.is_empty() {
+        true => Place::New,
+        false if !has_list && !last.is_empty() && last.iter().all(is_missed) => Place::Missed,
+        false => Place::BesideCluster,
+    };
+    let original = maps.first().map(|it| it.0);
+    Probe { place, original, former_at: running.into_iter().flatten().next().map(|it| it.0) }
+}
+
+/// Returns true if the map has admitted no successor of a process of the map `own`.
+fn misses(map: &ClusterMap, own: &ClusterMap, node: NodeId) -> bool {
+    let Some(old) = record_of(own, node).filter(|_| own.epoch < map.epoch) else { return true };
+    let mut others = map.members.values().filter(|it| !own.lists(it.node));
+    // The map forgets a process when it admits one with its folder, under any name.
+    let is_remembered = map.lists(node) || map.recovery.silent.contains(&node);
+    others.all(|it| is_remembered && it.name != old.name && it.endpoints.peer != old.peer)
+}
