@@ -6,6 +6,7 @@ mod contents;
 mod every_operation;
 mod faults;
 mod folders;
+mod forks;
 mod full_disks;
 mod modes;
 mod moved_keys;

@@ -4,7 +4,7 @@ use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
 use scatterhoard_tests::sim::DiskFault::{NewPartitionFiles, Stalled};
 use scatterhoard_tests::sim::Outage::{Kill, PowerCut, Stop};
-use scatterhoard_tests::sim::{Cluster, Port, ProcessState, SimDisk};
+use scatterhoard_tests::sim::{Cluster, Port, ProcessState, SimDisk, Traffic};
 
 use super::{ALL, SECOND, Scenario, builder, sample, seed, send};
 
@@ -194,4 +194,112 @@ fn a_clean_stop_counts_for_new_addresses_only_until_the_next_start() {
     ALL.into_iter().for_each(|node| it.cluster.change_peer_address(node));
     it.start(&ALL);
     it.assert_waits(1, "since its folder is at another address");
+}
+
+#[test]
+fn a_node_that_stops_before_its_first_copy_starts_at_a_new_address() {
+    let mut cluster = builder(2, EverySecond).build(seed());
+    cluster.set("k", "v").acked();
+    let late = 3 - cluster.controller_leader();
+    cluster.end_processes(&[late], Stop);
+    cluster.disk(late).fail(NewPartitionFiles);
+    cluster.restart(late);
+    cluster.wait_until("it joins", |it| it.process_state(late) == ProcessState::Member);
+    cluster.wait(2 * SECOND);
+    cluster.end_processes(&[1, 2], Stop);
+    cluster.disk(late).repair();
+    [1, 2].into_iter().for_each(|node| cluster.change_peer_address(node));
+    [1, 2].into_iter().for_each(|node| cluster.restart(node));
+    cluster.wait_stable();
+    assert_eq!(cluster.get("k").as_deref(), Some("v"), "{Durability}");
+}
+
+/// Three nodes after a power cut, and the one with the best copy of the controller.
+fn with_best_copy() -> (Cluster, usize) {
+    let mut cluster = builder(3, Always).partitions(1).build(seed());
+    cluster.set("k", "v").acked();
+    let best = cluster.controller_leader();
+    cluster.isolate(best);
+    send(&mut cluster, best, "CONFIG SET lost-majority continue");
+    cluster.end_processes(&ALL, PowerCut);
+    cluster.heal();
+    (cluster, best)
+}
+
+#[track_caller]
+fn assert_serves(cluster: &mut Cluster, node: usize) {
+    cluster.wait_until("the majority serves", |it| it.try_send(node, "SET new 1") == "OK");
+    assert_eq!(send(cluster, node, "GET k"), "v", "{Durability}");
+}
+
+#[test]
+fn a_node_behind_a_firewall_does_not_start_the_cluster() {
+    let (mut cluster, best) = with_best_copy();
+    [Traffic::Tcp, Traffic::Udp].into_iter().for_each(|it| cluster.block(it, &ALL, &[best]));
+    ALL.into_iter().for_each(|node| cluster.restart(node));
+    assert_serves(&mut cluster, best % 3 + 1);
+    cluster.heal();
+    cluster.wait_stable();
+}
+
+#[test]
+fn a_node_that_cannot_reach_the_candidate_does_not_prevent_the_start() {
+    let (mut cluster, best) = with_best_copy();
+    cluster.block(Traffic::Tcp, &[best % 3 + 1], &ALL);
+    ALL.into_iter().for_each(|node| cluster.restart(node));
+    assert_serves(&mut cluster, best);
+}
+
+#[test]
+fn a_leader_that_reaches_no_member_removes_none() {
+    let (mut cluster, best) = with_best_copy();
+    ALL.into_iter().for_each(|node| cluster.restart(node));
+    // The others promise and answer, but are too slow to join.
+    while cluster.process_state(best) != ProcessState::Member {
+        cluster.wait(SECOND / 1000);
+    }
+    [Traffic::Tcp, Traffic::Udp].into_iter().for_each(|it| cluster.block(it, &ALL, &[best]));
+    cluster.wait(15 * SECOND);
+    assert_eq!(cluster.members_known_to(best), 3, "{Durability} the majority is removed");
+    cluster.heal();
+    assert_serves(&mut cluster, best);
+}
+
+#[test]
+fn a_disk_that_hangs_at_the_start_is_named_and_then_counts_as_absent() {
+    let (mut cluster, best) = with_best_copy();
+    let other = best % 3 + 1;
+    cluster.disk(best).set_latency(SECOND);
+    cluster.restart(best);
+    cluster.wait_until("it verifies", |it| it.unready_reasons(best).contains("verif"));
+    cluster.disk(best).fail(Stalled);
+    ALL.into_iter().filter(|&it| it != best).for_each(|node| cluster.restart(node));
+    cluster.wait(2 * SECOND);
+    let reasons = cluster.unready_reasons(other);
+    assert!(reasons.contains(&format!("waits for n{best}")), "{reasons}");
+    assert_serves(&mut cluster, other);
+    cluster.disk(best).repair();
+    cluster.wait_stable();
+}
+
+#[test]
+fn status_names_the_command_that_ends_a_wait_after_a_removal() {
+    for loses_disk in [false, true] {
+        let mut cluster = builder(3, EverySecond).partitions(1).build(seed());
+        cluster.crash(3);
+        cluster.wait_until("n3 is removed", |it| it.members_known_to(2) == 2 && it.is_stable());
+        assert_eq!(send(&mut cluster, 2, "SET k v\nSAVE"), "OK\nOK");
+        cluster.crash(1);
+        if loses_disk {
+            cluster.mount(1, Some(SimDisk::new(seed())));
+            cluster.restart(1);
+        } else {
+            cluster.crash(2);
+            [2, 3].into_iter().for_each(|node| cluster.restart(node));
+        }
+        cluster.wait(15 * SECOND);
+        assert_ne!(send(&mut cluster, 2, "SET new 1"), "OK", "{Durability} it does not wait");
+        assert!(cluster.run_named_command(2));
+        assert_serves(&mut cluster, 2);
+    }
 }
