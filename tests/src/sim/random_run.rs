@@ -180,6 +180,20 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     run.finish(report)
 }
 
+/// Executes only the act of the operator, on the cluster of a random run. Returns the counts of the events.
+///
+/// # Panics
+/// If a rule of the operator is broken.
+#[must_use]
+pub fn run_operator(seed: u64, preset: &str) -> Coverage {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let plan = Plan::draw(Settings::new(seed, &format!("growth=false {preset}")), &mut rng);
+    let mut cluster = plan.start_cluster(0, seed, &mut rng);
+    cluster.wait_stable();
+    plan.operator.into_iter().for_each(|act| cluster.operate(act));
+    cluster.counts()
+}
+
 impl RandomRun {
     fn new(cluster: Cluster, rng: StdRng, plan: Plan) -> Self {
         Self {
@@ -425,12 +439,14 @@ impl RandomRun {
         if self.plan.persistence().is_some() {
             cluster.wait_for_old_files_deleted();
         }
-        let mut counts = cluster.counts();
+        let mut counts = Coverage::default();
         for node in 1..=cluster.nodes_count() {
             counts.add_many("allocations moved", cluster.metric(node, "hoard_defrag_moved_total"));
             counts.add_many("dictionaries", cluster.metric(node, "hoard_compression_dictionaries"));
             counts.add_many("near hits", cluster.metric(node, "hoard_near_hits_total"));
         }
+        self.plan.operator.into_iter().for_each(|act| cluster.operate(act));
+        counts.merge(&cluster.counts());
         counts.merge(&self.plan.settings);
         for (name, count) in transactions.iter().flat_map(|it| &it.counters) {
             counts.add_many(name, *count);

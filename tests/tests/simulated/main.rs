@@ -25,6 +25,7 @@ mod memory;
 mod message_counts;
 mod near;
 mod near_hits;
+mod operator;
 mod pauses;
 mod pending;
 mod persistence;

@@ -16,7 +16,7 @@ use super::load::{Data, LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use super::removals::Flush;
 use super::schedule::{Fault, Schedule};
 use super::settings::Settings;
-use crate::sim::{Cluster, Coverage};
+use crate::sim::{Act, Cluster, Coverage};
 
 /// The clients of a run.
 #[derive(Clone, Copy)]
@@ -48,6 +48,8 @@ pub(super) struct Plan {
     /// If true, each fault is followed by an outage or faults of disks, and the run ends with a lasting fault.
     pub(super) has_outages: bool,
     pub(super) has_new_addresses: bool,
+    /// The act of an operator, after all checks.
+    pub(super) operator: Option<Act>,
     /// If true, the number of partitions changes during all faults.
     pub(super) has_reshapes: bool,
     /// A step of a reshape at which processes are suspended, instead of the schedule's failpoint.
@@ -87,6 +89,7 @@ impl Plan {
         config.divide_plain_multi =
             settings.draw_valid("divide", &[(true, 1), (false, 1)], |it| !it || can_divide);
         let changes = [(true, 1), (false, 3)];
+        let acts = [&Act::ALL.map(|it| (Some(it), 1))[..], &[(None, 6)]].concat();
         let can_shard = config.any_key_database_0 == Sharding::Unsharded;
         Self {
             config,
@@ -97,6 +100,7 @@ impl Plan {
             broken_links: settings.draw("links", &BrokenLinks::CHOICES),
             has_outages,
             has_new_addresses: settings.one_in("new-addresses", 6),
+            operator: settings.draw("operator", &acts),
             has_reshapes: settings.one_in("reshapes", 3),
             reshape_pause_point: points.get(rng.random_range(0..6)).copied(),
             has_replica_changes: settings
