@@ -141,6 +141,7 @@ impl RequestKind {
             | Self::FolderWithFinals
             | Self::Positions => Permitted::Anyone,
             Self::Inspect
+            | Self::Sentinel
             | Self::Promise
             | Self::SavedPromise
             | Self::NotedPromise

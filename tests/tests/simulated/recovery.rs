@@ -312,7 +312,8 @@ fn a_promised_generation_is_not_created_twice() {
         cluster.restart(node);
     }
     // `promiser` has given its promise, but has not received the generation that was created with it.
-    while cluster.nodes_at_generation(2).is_empty() {
+    let deadline = cluster.elapsed() + 30 * SECOND;
+    while cluster.nodes_at_generation(2).is_empty() && cluster.elapsed() < deadline {
         cluster.wait(Duration::from_millis(4));
     }
     assert_eq!(cluster.nodes_at_generation(2), [bootstrap_node]);
@@ -320,8 +321,13 @@ fn a_promised_generation_is_not_created_twice() {
     cluster.split(&[bootstrap_node], &outdated);
     let new_node = cluster.join();
     cluster.split(&[new_node], &outdated);
-    cluster
-        .wait_until("only two are left", |cluster| cluster.members_known_to(bootstrap_node) == 2);
+    // A minority removes nobody by itself.
+    cluster.wait_until("only two are left", |cluster| {
+        outdated
+            .iter()
+            .for_each(|it| drop(cluster.confirm_ended(bootstrap_node, &format!("n{it}"))));
+        cluster.members_known_to(bootstrap_node) == 2
+    });
     cluster.wait(3 * SECOND);
     cluster.leave(bootstrap_node);
     cluster.wait(15 * SECOND);

@@ -286,7 +286,7 @@ pub(crate) async fn reaches_candidate(core: &ControlContext, node: NodeId) -> bo
     let listed = core.shared.cluster_map.newest().and_then(|map| record_of(&map, node));
     let Some(addr) = called.or(listed.map(|it| it.peer)) else { return true };
     let by = Instant::now() + answer::TIMEOUT;
-    ClockRequest.call_once(&core.shared.peers, Target { node, addr }, by).await.is_ok()
+    ClockRequest.call(&core.shared.peers, Target { node, addr }, by).await.is_ok()
 }
 
 /// Gives a promise if that is possible.
