@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::bootstrap::Phase;
 use super::controller_client::LeaveMode;
+use super::forks::Ancestry;
 use super::messages::*;
 use super::metadata::MetadataError;
 use super::recovery::answer::{Answer, AnswerWithFinals, FinalsRequest, FolderRequest};
@@ -146,6 +147,7 @@ fn control_messages_are_those_of_earlier_releases() {
     check_changes(&mut transcript, &mut variants);
     check_folders(&mut transcript, &mut variants);
     check_recoveries(&mut Transcript::open("0.1.3/control.txt"), &mut variants);
+    check_ancestry(&mut Transcript::open("0.1.4/control.txt"), &mut variants);
     // Messages contain maps, whose variants are in this recording.
     for block in Transcript::open("0.1.1/map.txt").blocks().filter(|it| it.get("map").is_some()) {
         let map = ClusterMap::decode(&block.bytes("map")).unwrap();
@@ -253,4 +255,19 @@ fn check_recoveries(transcript: &mut Transcript, variants: &mut Variants) {
     transcript.check_serde::<NotedPromiseRequest>("noted promise", variants, requests);
     transcript.check_serde::<OperatorRequest>("operator requests", variants, json!(["n3", null]));
     transcript.check_serde::<LostGroups>("lost groups", variants, json!([{"Controller": "waits"}]));
+}
+
+fn check_ancestry(transcript: &mut Transcript, variants: &mut Variants) {
+    let epoch = json!({"generation": 2, "index": 300});
+    let from = json!({"generation": 1, "index": 70});
+    let side = json!({
+        "cluster": 7, "epoch": epoch, "processes": [4, 6], "has_moved": true,
+        "ancestors": [{"id": [2, 4], "from": from, "given_up": {}, "moved": {}}],
+        "accepted": [[2, 4]], "rejected": [[3, 9]],
+    });
+    let ancestry = json!({
+        "node": 6, "name": "n1", "addr": {"V4": {"ip": 1, "port": 9}},
+        "side": side, "stopped": [4], "binding": [4, from],
+    });
+    transcript.check_serde::<Ancestry>("ancestry", variants, json!([ancestry]));
 }

@@ -243,3 +243,22 @@ fn every_variant_of_a_change_is_accepted_in_a_recording() {
     }
     variants.assert_complete();
 }
+
+#[test]
+fn the_history_has_the_bytes_of_0_1_4() {
+    const VERSION: &str = "0.1.4+v1-5.disk";
+    let epoch = Epoch { generation: Generation::new(1), index: 0 };
+    let first = member(1, "0.1.3+v1-4.disk");
+    let map = ClusterMap::create(ClusterId::new(7), ClusterSettings::default(), first, 1, epoch);
+    let mut it = Controller { transcript: Transcript::open("0.1.4/map.txt"), map: map.unwrap() };
+    let version = ClusterVersion::new(5);
+    it.apply("node 2 replaces node 1", add(2, VERSION, Some(1)));
+    it.apply("require version 5", RequireVersion { version });
+    it.apply("activate version 5", ActivateVersion { version });
+    it.apply("a binding change", add(3, VERSION, None));
+    it.apply("a change that is not binding", RemoveMember { node: NodeId::new(3) });
+    it.map = it.map.recover_controller(NodeId::new(2), 0).unwrap();
+    it.map.history.ancestors[1].given_up = it.map.removed_members.clone();
+    it.map.history.ancestors[1].moved.insert(NodeId::new(1), NodeId::new(2));
+    it.check_map("a recovery at a new address, without node 3");
+}
