@@ -138,9 +138,20 @@ pub(crate) fn recover(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
             return response_error(client, &response);
         }
     };
-    print_text(text);
-    print_text(&other_problems(client).unwrap_or_default());
+    print_text(&with_address(
+        &(text.to_owned() + &other_problems(client).unwrap_or_default()),
+        client,
+    ));
     Ok(code)
+}
+
+/// Adds `--http` to the commands in a node's text that give up nodes. Otherwise they would go to the default address.
+fn with_address(text: &str, addr: impl std::fmt::Display) -> String {
+    let parts = text.split('`').map(|part| match part.strip_prefix("hoard recover --ended") {
+        None | Some("") => part.to_owned(),
+        Some(_) => format!("{part} --http {addr}"),
+    });
+    Vec::from_iter(parts).join("`")
 }
 
 /// The problems in the status, except for lost quorums: `/api/lost-groups` has newer decisions about those.

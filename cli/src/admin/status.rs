@@ -30,7 +30,9 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
         print_text(&format!("{}\n", response.text.trim_end()));
         return Ok(ExitCode::SUCCESS);
     }
-    let mut overview = parse(&response.text).with_context(|| client.to_string())?;
+    let mut overview = parse(&response.text)
+        .map_err(|error| anyhow::anyhow!(admin::with_address(&format!("{error:#}"), client)))
+        .with_context(|| client.to_string())?;
     // The node asks the other members itself: from here, their HTTP ports may be unreachable.
     let may_evict = overview.cluster.members.iter().any(|it| it.memory_limit_bytes > Some(0));
     let lacks_sizes = overview.cluster.database_usage.iter().any(|it| it.keys.is_none());
@@ -55,7 +57,7 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     if overview.cluster.ready {
         overview.queues = get_json(client, "/api/queues").unwrap_or_default();
     }
-    print_text(&overview.render());
+    print_text(&admin::with_address(&overview.render(), client));
     Ok(ExitCode::SUCCESS)
 }
 

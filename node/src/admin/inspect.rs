@@ -16,11 +16,13 @@ use crate::admin::compression;
 use crate::admin::context::AdminContext;
 use crate::admin::database_usage;
 use crate::admin::hit_ratio;
+use crate::admin::problems::Problems;
 use crate::admin::replication;
 use crate::admin::status::{self, PartitionReport, Reports};
 use crate::clock::WallClock as _;
 use crate::control::memory_usage::MemoryUsage;
 use crate::control::messages::InspectRequest;
+use crate::control::recovery::without_map;
 use crate::partition::slot_stats;
 use crate::peer::request::{Request as _, member_target};
 use crate::shared::VERSION;
@@ -90,6 +92,20 @@ async fn wait_for_turn(core: &AdminContext) {
     *next = Instant::now() + COLLECTION_INTERVAL_MIN;
 }
 
+/// A node without a map learns only from a member why its join takes long. That member waits for the silent ones.
+async fn report_before_join(core: &AdminContext) -> Option<(String, Vec<PartitionReport>)> {
+    if core.shared.cluster_map.newest().is_some() || core.shared.started.elapsed() < 2 * TIMEOUT {
+        return None;
+    }
+    let lost = without_map::lost_groups_of_member(&core.control);
+    let lost = tokio::time::timeout(TIMEOUT + PROBLEMS_TIMEOUT, lost).await.ok()??;
+    let problems = Problems::of_lost_groups(lost).iter().cloned().collect();
+    Some((
+        "a member".to_owned(),
+        vec![PartitionReport::Member { database_usage: Vec::new(), problems }],
+    ))
+}
+
 /// The status as this node sees it, with the problems of the members that answer soon: only a leader knows all reasons
 /// for which it rejects writes.
 pub(crate) async fn plain_status(core: &AdminContext) -> Status {
@@ -99,7 +115,7 @@ pub(crate) async fn plain_status(core: &AdminContext) -> Status {
     let others = Vec::from_iter(
         members.filter(|it| it.node != core.shared.node && status::is_answering(core, it.node)),
     );
-    let mut reports = Reports::new();
+    let mut reports = Reports::from_iter(report_before_join(core).await);
     if !others.is_empty() && tokio::time::timeout_at(deadline, wait_for_turn(core)).await.is_ok() {
         let calls = others.into_iter().map(async |member| {
             let call = InspectRequest::Partitions.call(
@@ -118,9 +134,10 @@ pub(crate) async fn plain_status(core: &AdminContext) -> Status {
 /// `copies` has the size of each copy in progress.
 pub(crate) async fn complete_status(core: &Arc<AdminContext>) -> Status {
     let reports = collect(core, &InspectRequest::Partitions).await;
-    let decoded = Reports::from_iter(
+    let mut decoded = Reports::from_iter(
         reports.iter().filter_map(|it| Some((it.member.clone(), partition_reports(it)?))),
     );
+    decoded.extend(report_before_join(core).await);
     let folders = decoded.values().flatten().filter_map(|report| match report {
         PartitionReport::Folder { data_folder } => Some(data_folder.clone()),
         PartitionReport::Copying { .. }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use scatterhoard_api::{DataFolder, Level, Problem};
-use scatterhoard_ring::NodeId;
+use scatterhoard_ring::{GroupId, NodeId};
 
 pub(super) use self::completeness::leaving_members;
 use self::kind::Kind;
@@ -80,6 +80,13 @@ impl Problems {
     pub(super) fn own(core: &AdminContext) -> Self {
         let mut problems = Self::default();
         own::check(core, &mut problems);
+        problems
+    }
+
+    /// The groups without a quorum, each with the reason why it waits.
+    pub(super) fn of_lost_groups(lost: BTreeMap<GroupId, String>) -> Self {
+        let mut problems = Self::default();
+        own::add_lost_groups(lost, &mut problems);
         problems
     }
 

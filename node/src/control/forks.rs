@@ -106,7 +106,9 @@ impl Conflict {
 
     /// The message with which a node exits that was given up.
     pub(super) fn exit_message(&self) -> String {
-        format!("{self}. This node was given up there with `hoard recover --ended`")
+        format!(
+            "{self}. This node was given up there with `hoard recover --ended`. Move its data folder away, if you need the writes of its side"
+        )
     }
 }
 

@@ -269,6 +269,7 @@ fn status_names_the_command_for_an_only_voter_that_fails_during_a_reboot() {
     cluster.restart(3);
     cluster.wait(12 * SECOND);
     assert!(cluster.nodes_at_generation(2).is_empty(), "{Durability} the voter may be alive");
-    assert!(cluster.run_named_command(3 - voter));
+    assert!(cluster.summary_of(3 - voter).contains(&format!("`hoard recover --ended n{voter}`")));
+    assert!(cluster.run_named_command(3), "it is no member yet");
     assert_serves(&mut cluster, 3 - voter);
 }

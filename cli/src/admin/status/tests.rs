@@ -281,3 +281,10 @@ fn the_numbers_of_replicas_and_the_risk_of_a_zone_are_shown() {
     let numbers = "\nreplicas: 3, minimum for writes: 1 (2 when all partitions have that many)\n";
     assert!(page.contains(numbers) && page.contains("\nNo member has a --zone.\n"), "{page}");
 }
+
+#[test]
+fn a_complete_command_gets_the_address_of_the_node() {
+    let text = "run `hoard recover --ended n1`; see `hoard recover --ended`";
+    let expected = "run `hoard recover --ended n1 --http a:1`; see `hoard recover --ended`";
+    assert_eq!(admin::with_address(text, "a:1"), expected);
+}

@@ -1,5 +1,6 @@
 //! Problems that only this node may know. It reports them to each member that is asked for the status.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use scatterhoard_ring::{ClusterMap, GroupId};
@@ -15,7 +16,7 @@ const LAG_MIN: Duration = Duration::from_secs(2);
 
 pub(super) fn check(core: &AdminContext, problems: &mut Problems) {
     check_warnings(core, problems);
-    check_lost_groups(core, problems);
+    add_lost_groups(core.control.recovery.lost_groups(), problems);
     if let Some(map) = core.member_map() {
         check_led_partitions(core, &map, problems);
         check_replicas(core, &map, problems);
@@ -33,8 +34,7 @@ fn check_warnings(core: &AdminContext, problems: &mut Problems) {
     problems.extend(Kind::Queue, risks::queue_problems(core));
 }
 
-fn check_lost_groups(core: &AdminContext, problems: &mut Problems) {
-    let mut lost = core.control.recovery.lost_groups();
+pub(super) fn add_lost_groups(mut lost: BTreeMap<GroupId, String>, problems: &mut Problems) {
     lost.values_mut().for_each(|reason| reason.insert_str(0, "has lost its quorum and "));
     let controller = lost.remove(&GroupId::Controller);
     problems.extend(Kind::LostQuorum, controller.map(|state| format!("the controller {state}")));

@@ -39,7 +39,7 @@ impl Collection {
                 self.command(&(nodes | &self.evidence.unwitnessed))
             ),
             Reason::Expected(nodes) => format!(
-                "waits for {}. After --replace-after, it continues with the other copies, which have all writes",
+                "waits for {}. After --replace-after, it continues with the other copies, which suffice unless they were set back",
                 all(nodes)
             ),
             Reason::ExpectedWithWrites(nodes) => format!(

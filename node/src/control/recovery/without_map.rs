@@ -101,10 +101,15 @@ pub(super) async fn confirm_ended(core: &ControlContext, name: &str) -> Result<(
 
 /// The groups that wait, with their reasons, if this node can tell.
 pub(super) async fn lost_groups(core: &ControlContext) -> Option<BTreeMap<GroupId, String>> {
-    match relay(core, None).await {
-        Some(result) => result.ok().map(|it| it.0),
-        None => Some([(GroupId::Controller, core.recovery.missing.explain()?)].into()),
-    }
+    let own = || Some([(GroupId::Controller, core.recovery.missing.explain()?)].into());
+    lost_groups_of_member(core).await.or_else(own)
+}
+
+/// The same according to the member through which this node tries to join.
+pub(crate) async fn lost_groups_of_member(
+    core: &ControlContext,
+) -> Option<BTreeMap<GroupId, String>> {
+    Some(relay(core, None).await?.ok()?.0)
 }
 
 async fn relay(core: &ControlContext, name: Option<&str>) -> Option<CallResult<OperatorRequest>> {
