@@ -275,3 +275,47 @@ fn files_that_are_deleted_under_a_running_node_are_written_again() {
         assert_eq!(stored.open(0, 0).run("GET key"), Value::bulk("value"));
     }
 }
+
+/// The steps of "Files that were set aside" in the manual.
+#[test]
+fn the_keys_of_the_only_newer_folder_can_be_read_from_its_set() {
+    let mut stored = Stored::of_binary(hoard_path(), 3, "always", &["--replace-after", "5s"]);
+    let names =
+        [0, 1, 2].map(|node| stored.cluster.status(node)["name"].as_str().unwrap().to_owned());
+    for node in [1, 2] {
+        stored.cluster.pause(node);
+        copy_folder(&stored.folder(node), &stored.folder(node + 2));
+        stored.cluster.resume(node);
+    }
+    stored.cluster.wait_ready();
+    stored.open(0, 0).run("SET key newer");
+    stored.make_durable("everysec");
+    stored.end_all(End::Kill);
+    for node in [1, 2] {
+        fs::remove_dir_all(stored.folder(node)).unwrap();
+        fs::rename(stored.folder(node + 2), stored.folder(node)).unwrap();
+        stored.cluster.start(node);
+    }
+    let _serves = stored.hoard(1, &["ready", "--wait", "90s"]).expect_success();
+    stored.cluster.start(0);
+    stored.cluster.wait_ready();
+    assert_eq!(stored.open(0, 0).number("EXISTS key"), 0);
+
+    let warns = |it: &Stored| it.cluster.status(0).to_string().contains("has set aside");
+    assert!(warns(&stored));
+    let sets = stored.folder(0).join("set-aside");
+    copy_folder(&files(&sets)[0], &stored.folder(3));
+    fs::remove_dir_all(sets).unwrap();
+    wait_until("the warning ends", TIMEOUT, || !warns(&stored));
+    let secret = stored.root.path().join("secret");
+    fs::write(&secret, "only for this node, and long enough").unwrap();
+    let node = stored.add_node(&stored.folder(3), &["--secret-file", secret.to_str().unwrap()]);
+    stored.wait_for_log(node, "hoard recover --ended");
+    for name in &names {
+        let _given_up = stored.hoard(node, &["recover", "--ended", name]);
+    }
+    let mut connection = Connection::open(stored.cluster.ports(node).any_key(), TIMEOUT).unwrap();
+    wait_until("it has the key", TIMEOUT, || {
+        connection.call(&[b"EXISTS", b"key"]).unwrap() == Value::Integer(1)
+    });
+}
