@@ -27,8 +27,11 @@ use crate::control::recovery::new_address::may_be_copy;
 use crate::peer::kind::{Permitted, RequestKind};
 use crate::peer::request::{Request as _, requests};
 
-/// Interval between the exchanges with one address, and their timeout.
+/// Interval between the exchanges with one address.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Timeout of an exchange. Its new connection needs several round trips, so exchanges may overlap.
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A conflict ends after this time without an exchange. One may be lost.
 const CONFLICT_AGE_MAX: Duration = Duration::from_millis(2500);
@@ -342,7 +345,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             core.forks.conflicts_changed.notify_one();
         }
         for addr in addresses_to_meet(&core) {
-            let by = Instant::now() + INTERVAL;
+            let by = Instant::now() + TIMEOUT;
             let call = own_ancestry(&core).call_any_cluster(&core.shared.peers, addr, by);
             let context = Arc::clone(&core);
             core.shared.spawn(async move {
