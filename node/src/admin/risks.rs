@@ -106,7 +106,8 @@ pub(super) fn queue_problems(core: &AdminContext) -> Vec<String> {
 }
 
 fn search(core: &AdminContext, now: Instant) -> Vec<String> {
-    let (mut ages, mut with_dead_letters) = (BTreeMap::<String, Duration>::new(), BTreeSet::new());
+    let mut ages = BTreeMap::<String, Duration>::new();
+    let mut with_dead_letters = BTreeSet::new();
     for partition in core.partitions.routing.load().all_local() {
         let time = partition.time(now);
         for (name, queue) in queues::queues(&partition.store.lock(), time) {

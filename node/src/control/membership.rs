@@ -115,11 +115,9 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
                 core.recovery.missing.record(&round, &names);
                 let advice = "check --join; if no cluster exists, `hoard bootstrap` creates one without nodes \
                               that do not answer";
-                let reason = discovery.with_state_file(core, format!("{reason}; {advice}"));
-                match core.recovery.missing.explain().filter(|_| !names.is_empty()) {
-                    Some(text) => format!("{reason}. The controller {text}"),
-                    None => reason,
-                }
+                let wait = core.recovery.missing.explain().filter(|_| !names.is_empty());
+                let wait = wait.map(|it| format!(". The controller {it}")).unwrap_or_default();
+                discovery.with_state_file(core, format!("{reason}; {advice}")) + &wait
             }
             BootstrapStep::Incompatible(reason) => {
                 core.bootstrap.withdraw();

@@ -20,7 +20,8 @@ fn status(cluster: &mut Cluster, node: usize) -> Value {
 fn assert_critical(cluster: &mut Cluster, nodes: &[usize], texts: &[&str]) {
     for &node in nodes {
         let status = status(cluster, node);
-        let (summary, problems) = (status["summary"].to_string(), status["problems"].to_string());
+        let summary = status["summary"].to_string();
+        let problems = status["problems"].to_string();
         assert_eq!(status["summary"]["level"], "critical", "n{node}: {summary}");
         assert!(!summary.contains("All requests are served"), "n{node}: {summary}");
         for text in texts {

@@ -41,7 +41,8 @@ pub(super) fn check(
         problems.add(Kind::ProtectedMemory, text);
     }
     // A single node is a complete setup for development, and its summary says what that means.
-    let (count, wanted) = (map.active_count(), usize::from(map.settings.replicas));
+    let count = map.active_count();
+    let wanted = usize::from(map.settings.replicas);
     if count < wanted && map.members.len() > 1 {
         problems
             .add(Kind::MissingMembers, format!("each partition has {count} of {wanted} replicas"));
@@ -56,9 +57,11 @@ fn check_each(
 ) {
     let failed_disks = health::members_with_failed_disks(&core.control);
     let limiting = capacity::limiting_members(&core.partitions.views.borrow().clone());
-    let (slow, now_ms) = (health::slow_members(&core.control), core.shared.wall.now().millis());
+    let slow = health::slow_members(&core.control);
+    let now_ms = core.shared.wall.now().millis();
     for member in map.members.values().filter(|it| !ignored.contains(&it.node)) {
-        let (node, name) = (member.node, &member.name);
+        let node = member.node;
+        let name = &member.name;
         let is_other = node != core.shared.node;
         if !status::is_responsive(core, node) {
             problems.add(Kind::FailedMember, format!("{name} does not respond"));

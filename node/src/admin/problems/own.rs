@@ -26,7 +26,8 @@ pub(super) fn check(core: &AdminContext, problems: &mut Problems) {
 /// Warnings that need no membership.
 fn check_warnings(core: &AdminContext, problems: &mut Problems) {
     if let Some(failure) = &*core.shared.dump_failure.lock() {
-        let (name, reason) = (&core.shared.name, &failure.reason);
+        let name = &core.shared.name;
+        let reason = &failure.reason;
         let text = format!("the last save of {name} has not written the files of Redis: {reason}");
         problems.add(Kind::FailedDump, text);
     }
@@ -42,7 +43,8 @@ pub(super) fn add_lost_groups(mut lost: BTreeMap<GroupId, String>, problems: &mu
 }
 
 fn check_led_partitions(core: &AdminContext, map: &ClusterMap, problems: &mut Problems) {
-    let (led, name) = (core.partitions.routing.load().all_led(), &core.shared.name);
+    let led = core.partitions.routing.load().all_led();
+    let name = &core.shared.name;
     let rejections = led.iter().filter_map(|it| Some((it.id, rejection(core, map, it)?)));
     problems.add_each(Kind::RejectedWrites, rejections);
     if core.partitions.memory.pending_bytes() > 0

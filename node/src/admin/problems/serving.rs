@@ -52,7 +52,8 @@ fn check_leaders(
     problems.add_each(Kind::StalledReshape, stalled.iter().map(|id| (id, paused)));
 
     let routes = core.partitions.routing.load();
-    let (mut electing, mut unreachable) = (Vec::new(), Vec::new());
+    let mut electing = Vec::new();
+    let mut unreachable = Vec::new();
     for &id in map.partitions.keys().filter(|id| !leaderless.contains(id) && !starting.contains(id))
     {
         match routes.leader_of(GroupId::Partition(id)) {
@@ -108,7 +109,8 @@ pub(super) fn too_few_members(map: &ClusterMap) -> Option<String> {
         MemberState::Active => true,
         MemberState::Leaving => map.replicas_on(member.node).next().is_some(),
     });
-    let (count, needed) = (serving.count(), usize::from(map.settings.replicas_min));
+    let count = serving.count();
+    let needed = usize::from(map.settings.replicas_min);
     (count < needed).then(|| {
         format!("writes are refused: {count} of the {needed} nodes that --min-replicas asks for")
     })

@@ -16,7 +16,8 @@ fn summary(problems: &Problems) -> Summary {
 
 #[test]
 fn the_summary_names_each_kind_and_begins_with_the_most_severe() {
-    let (silent, queue) = ((Kind::FailedMember, "n2 is silent"), (Kind::Queue, "a queue waits"));
+    let silent = (Kind::FailedMember, "n2 is silent");
+    let queue = (Kind::Queue, "a queue waits");
     for (problems, level, text, command) in [
         (
             &[][..],
