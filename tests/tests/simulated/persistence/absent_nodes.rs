@@ -219,10 +219,9 @@ fn with_best_copy() -> (Cluster, usize) {
     let mut cluster = builder(3, Always).partitions(1).build(seed());
     cluster.set("k", "v").acked();
     let best = cluster.controller_leader();
-    cluster.isolate(best);
+    ALL.into_iter().filter(|&it| it != best).for_each(|node| cluster.crash(node));
     send(&mut cluster, best, "CONFIG SET lost-majority continue");
-    cluster.end_processes(&ALL, PowerCut);
-    cluster.heal();
+    cluster.crash(best);
     (cluster, best)
 }
 
@@ -248,21 +247,23 @@ fn a_node_that_cannot_reach_the_candidate_does_not_prevent_the_start() {
     cluster.block(Traffic::Tcp, &[best % 3 + 1], &ALL);
     ALL.into_iter().for_each(|node| cluster.restart(node));
     assert_serves(&mut cluster, best);
+    assert!(
+        send(&mut cluster, best, "CONFIG GET lost-majority").contains("continue"),
+        "it has won"
+    );
 }
 
 #[test]
-fn a_leader_that_reaches_no_member_removes_none() {
-    let (mut cluster, best) = with_best_copy();
-    ALL.into_iter().for_each(|node| cluster.restart(node));
-    // The others promise and answer, but are too slow to join.
-    while cluster.process_state(best) != ProcessState::Member {
-        cluster.wait(SECOND / 1000);
-    }
-    [Traffic::Tcp, Traffic::Udp].into_iter().for_each(|it| cluster.block(it, &ALL, &[best]));
-    cluster.wait(15 * SECOND);
-    assert_eq!(cluster.members_known_to(best), 3, "{Durability} the majority is removed");
-    cluster.heal();
-    assert_serves(&mut cluster, best);
+fn a_leader_that_reaches_a_minority_removes_no_member() {
+    let mut cluster = builder(9, Always).replicas(1).partitions(1).build(seed());
+    // Each group keeps its quorum.
+    let mut minority = Vec::from_iter(cluster.controller_voters().into_iter().take(3));
+    minority.push(cluster.leader_of("k"));
+    let mut majority = cluster.nodes();
+    majority.retain(|it| !minority.contains(it));
+    cluster.split(&minority, &majority);
+    cluster.wait(12 * SECOND);
+    assert_eq!(cluster.members_known_to(minority[0]), 9, "{Durability} the majority is removed");
 }
 
 #[test]
