@@ -42,7 +42,8 @@ fn actions(own: &Side, other: &ClusterMap) -> [MeetingAction; 2] {
 
 #[test]
 fn each_pair_of_maps_has_its_action() {
-    let (old, first) = (before_activation(), first());
+    let old = before_activation();
+    let first = first();
     let survivor = recovered(&first, 1, &[2, 3]);
     let pair = recovered(&recovered(&first, 2, &[]), 2, &[]);
     let mut alone = recovered(&survivor, 1, &[]);
