@@ -83,6 +83,8 @@ enum Relation {
     /// Of the same generation or an accepted one, or both maps lack ancestors.
     Newer,
     Descendant,
+    /// A descendant that lacks changes of the own map. It may not know the replicas of this node.
+    Branch,
     /// A descendant from copies of the folders, or one that was created beside a quorum.
     Rival,
     Fork,
@@ -92,13 +94,15 @@ enum Relation {
 /// The table of cases.
 const fn action(relation: Relation, given_up: GivenUp, role: Role) -> MeetingAction {
     use GivenUp::{Both, Neither, Other, This};
-    use Relation::{Descendant, Fork, Newer, NotNewer, OtherCluster, Rival};
+    use Relation::{Branch, Descendant, Fork, Newer, NotNewer, OtherCluster, Rival};
     use Role::{Member, Starting};
     match (relation, given_up, role) {
         (NotNewer, ..) | (OtherCluster, Neither, _) => MeetingAction::Keep,
-        (Newer, ..) | (Descendant, _, Starting) | (Rival, This, Starting) => MeetingAction::Adopt,
-        (Descendant, _, Member) => MeetingAction::AskController,
-        (Rival | Fork, This, Member) => MeetingAction::Exit,
+        (Newer, ..) | (Descendant | Branch, _, Starting) | (Rival, This, Starting) => {
+            MeetingAction::Adopt
+        }
+        (Branch | Rival | Fork, This, Member) => MeetingAction::Exit,
+        (Descendant | Branch, _, Member) => MeetingAction::AskController,
         (Rival | Fork, Neither | Other | Both, _)
         | (Fork, This, Starting)
         | (OtherCluster, Other | Both | This, _) => MeetingAction::Ignore,
@@ -151,8 +155,8 @@ fn relation(
         Relation::Newer
     } else if !is_ancestor || !is_newer {
         Relation::Fork
-    } else if only_other.iter().any(|it| own.epoch.generation < it.id.0) {
-        Relation::Descendant
+    } else if let Some(next) = only_other.iter().find(|it| own.epoch.generation < it.id.0) {
+        if next.from < own.epoch { Relation::Branch } else { Relation::Descendant }
     } else {
         Relation::Newer
     }

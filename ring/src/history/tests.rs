@@ -50,11 +50,16 @@ fn each_pair_of_maps_has_its_action() {
     alone.cluster = ClusterId::new(8);
     let mut copy = survivor.clone();
     copy.history.ancestors[1].moved.insert(node(2), node(12));
+    let mut continued = first.clone();
+    apply_change(&mut continued, set_placement(partition(0), &[2, 3], Some(2)));
     let much_later = (0..ANCESTORS_COUNT_MAX).fold(first.clone(), |it, _| recovered(&it, 1, &[]));
     for (case, own, other, expected) in [
         ("the same map", &first, &first, [Keep; 2]),
         ("an ancestor", &pair, &first, [Keep; 2]),
         ("a descendant", &first, &pair, [AskController, Adopt]),
+        ("a branch", &continued, &pair, [AskController, Adopt]),
+        ("given up by a descendant", &first, &survivor, [AskController, Adopt]),
+        ("given up by a branch", &continued, &survivor, [Exit, Adopt]),
         ("given up", &pair, &survivor, [Exit, Ignore]),
         ("neither", &pair, &recovered(&first, 1, &[]), [Ignore; 2]),
         ("both", &recovered(&first, 2, &[1]), &survivor, [Ignore; 2]),
