@@ -110,6 +110,10 @@ pub enum Feature {
     Ancestry,
     /// Messages of pub/sub that a third node passes on.
     RelayedMessages,
+    /// Requests that set the eviction policy of another member.
+    SharedPolicy,
+    /// Steps that trim a stream in blocks which also end by their size.
+    SizedBlocks,
 }
 
 impl Feature {
@@ -141,7 +145,11 @@ impl Feature {
             Self::DiskLoad | Self::Links | Self::ShortCursors | Self::ManyArguments => {
                 ClusterVersion(4)
             }
-            Self::LetterBudget | Self::Ancestry | Self::RelayedMessages => ClusterVersion(5),
+            Self::LetterBudget
+            | Self::Ancestry
+            | Self::RelayedMessages
+            | Self::SharedPolicy
+            | Self::SizedBlocks => ClusterVersion(5),
         }
     }
 
@@ -174,6 +182,8 @@ impl Feature {
             Self::LetterBudget => "a separate limit for dead letters",
             Self::Ancestry => "the history of a cluster",
             Self::RelayedMessages => "a message through a third node",
+            Self::SharedPolicy => "a policy for all members",
+            Self::SizedBlocks => "trimming in blocks of limited size",
             Self::OneMaster => "one master",
             Self::Links => "a report about links",
             Self::TimeReset => "a step back of the time",
