@@ -11,6 +11,7 @@
 //! 2. `last_quorum_acked` is never later than the send time of a message that a quorum has accepted
 //!    (`InflightAppendQueue`, `HeartbeatWorker`). Conflicts and late responses count, too.
 //! 3. A new leader appends an entry at once, so a candidate with an older log cannot replace it after it has served a read.
+//! 4. A follower does not campaign while it rejects candidates, and a heartbeat cancels its pre-vote.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
