@@ -114,6 +114,10 @@ pub enum Feature {
     SharedPolicy,
     /// Steps that trim a stream in blocks which also end by their size.
     SizedBlocks,
+    /// Hits and misses in the responses to forwarded commands.
+    ForwardedHits,
+    /// Requests for the number of followers that have a log, for `WAIT`.
+    FollowerCounts,
 }
 
 impl Feature {
@@ -149,6 +153,8 @@ impl Feature {
             | Self::Ancestry
             | Self::RelayedMessages
             | Self::SharedPolicy
+            | Self::ForwardedHits
+            | Self::FollowerCounts
             | Self::SizedBlocks => ClusterVersion(5),
         }
     }
@@ -184,6 +190,8 @@ impl Feature {
             Self::RelayedMessages => "a message through a third node",
             Self::SharedPolicy => "a policy for all members",
             Self::SizedBlocks => "trimming in blocks of limited size",
+            Self::ForwardedHits => "the hits of forwarded reads",
+            Self::FollowerCounts => "a wait for followers",
             Self::OneMaster => "one master",
             Self::Links => "a report about links",
             Self::TimeReset => "a step back of the time",
