@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use scatterhoard_ring::GroupId;
 use tokio::time::Instant;
 
 use crate::admin::context::AdminContext;
@@ -14,6 +15,11 @@ use crate::partition::persistence;
 /// clients that wait for the end of the loading would use none of the others.
 const OTHERS_WAIT_MAX: Duration = Duration::from_secs(10);
 
+/// Time for the other leaders to get the map that ends a hold of writes.
+const MAP_DELAY: Duration = Duration::from_millis(100);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// The partitions that have a leader.
 #[derive(Clone, Copy, Debug)]
 enum Served {
@@ -21,17 +27,24 @@ enum Served {
     TooFew,
     /// All but some that depend only on other nodes.
     Own,
+    /// All, but some reject writes until they have their replicas again.
+    Held,
     All,
 }
 
 pub(super) struct Startup {
     is_over: AtomicBool,
     own_served_at: Mutex<Option<Instant>>,
+    held_at: Mutex<Option<Instant>>,
 }
 
 impl Startup {
     pub(super) fn new(has_data: bool) -> Self {
-        Self { is_over: AtomicBool::new(!has_data), own_served_at: Mutex::default() }
+        Self {
+            is_over: AtomicBool::new(!has_data),
+            own_served_at: Mutex::default(),
+            held_at: Mutex::default(),
+        }
     }
 
     fn is_over(&self) -> bool {
@@ -39,10 +52,15 @@ impl Startup {
     }
 
     fn observe(&self, served: Served, now: Instant) {
+        if matches!(served, Served::Held) {
+            *self.held_at.lock() = Some(now);
+        }
         let is_over = match served {
             Served::TooFew => false,
-            Served::Own => now - *self.own_served_at.lock().get_or_insert(now) >= OTHERS_WAIT_MAX,
-            Served::All => true,
+            Served::Own | Served::Held => {
+                now - *self.own_served_at.lock().get_or_insert(now) >= OTHERS_WAIT_MAX
+            }
+            Served::All => self.held_at.lock().is_none_or(|at| now >= at + MAP_DELAY),
         };
         self.is_over.fetch_or(is_over, Ordering::Relaxed);
     }
@@ -61,6 +79,18 @@ pub(crate) fn is_loading(core: &AdminContext) -> bool {
     !core.startup.is_over()
 }
 
+/// Waits for the end of the start. Unlike `PING`, a node without data waits for the leaders, too.
+pub(crate) async fn wait_until_serving(core: &AdminContext) {
+    let startup = Startup::new(true);
+    loop {
+        startup.observe(served(core), Instant::now());
+        if !is_loading(core) && startup.is_over() {
+            return;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
 fn served(core: &AdminContext) -> Served {
     let (shared, routes) = (&core.shared, core.partitions.routing.load());
     let Some(map) = routes.cluster_map().filter(|_| shared.is_admitted()) else {
@@ -68,11 +98,15 @@ fn served(core: &AdminContext) -> Served {
     };
     let is_reachable = |node| node == shared.node || !shared.peers.is_unresponsive(node);
     let is_served = |id| routes.server_of(id).is_some_and(is_reachable);
+    let is_held = |id| {
+        map.holds_writes(GroupId::Partition(id))
+            || routes.led(id).is_some_and(|it| it.group.lacks_voters())
+    };
     let open = || map.partitions.iter().filter(|(_, it)| it.is_open).map(|(&id, _)| id);
     if !open().any(is_served) || persistence::is_loading(&core.partitions, |_| true) {
         Served::TooFew
     } else if open().all(is_served) {
-        Served::All
+        if open().any(is_held) { Served::Held } else { Served::All }
     } else {
         Served::Own
     }
@@ -80,7 +114,7 @@ fn served(core: &AdminContext) -> Served {
 
 #[cfg(test)]
 mod tests {
-    use super::Served::{All, Own, TooFew};
+    use super::Served::{All, Held, Own, TooFew};
     use super::*;
 
     #[test]
@@ -92,6 +126,9 @@ mod tests {
             (true, &[(TooFew, 0), (All, 1), (TooFew, 2)], true),
             (true, &[(TooFew, 0), (Own, 60), (Own, 59 + limit)], false),
             (true, &[(Own, 60), (Own, 60 + limit)], true),
+            (true, &[(Held, 0), (All, 0)], false),
+            (true, &[(Held, 0), (All, 1)], true),
+            (true, &[(Held, 0), (Held, limit)], true),
             (true, &[(Own, 0), (TooFew, limit)], false),
         ] {
             let (startup, start) = (Startup::new(has_data), Instant::now());

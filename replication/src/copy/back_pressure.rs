@@ -104,8 +104,9 @@ impl RaftReplica {
         let own =
             DiskReport { is_congested: self.transport.taps.is_congested(), ..durability.report() };
         let has_unlogged = durability.unlogged_count.load(Ordering::Relaxed) > 0;
-        let (is_recorded, is_ignored) =
-            (durability.is_start_recorded(), durability.ignores_problems());
+        let is_recorded = durability.is_start_recorded();
+        let awaits_record = !is_recorded && !durability.has_start_failed();
+        let is_ignored = durability.ignores_problems();
         let State { persistence, followers, pressure, .. } = &mut *durability.state.lock();
         followers.retain(|id, _| membership.get_node(id).is_some());
         let end = self.record_log_end(pressure, now);
@@ -129,16 +130,19 @@ impl RaftReplica {
         };
         let voters = |half: &BTreeSet<ReplicaId>| Vec::from_iter(half.iter().map(voter));
         let halves = Vec::from_iter(membership.get_joint_config().iter().map(voters));
-        let decision = match mode == PersistenceMode::Off {
+        let mut decision = match mode == PersistenceMode::Off {
             true => Decision::default(),
             false => {
                 decide(&halves, mode, pressure.behind_since.map(time_since).unwrap_or_default())
             }
         };
+        decision.is_behind |= !is_recorded;
+        decision.waits_for_disks |= awaits_record;
         let before = pressure.problem;
         pressure.adopt(decision, now);
         durability.has_problem.store(pressure.problem.is_some() || !is_recorded, Ordering::SeqCst);
-        let is_news = pressure.behind_since.is_some()
+        let is_news = is_recorded
+            && pressure.behind_since.is_some()
             && pressure.logged_at.is_none_or(|at| now >= at + LOG_INTERVAL);
         let group = self.spec().group;
         match (before, pressure.problem) {

@@ -233,6 +233,10 @@ impl Durability {
         self.folder.get().is_none_or(|it| it.is_start_recorded())
     }
 
+    pub(super) fn has_start_failed(&self) -> bool {
+        self.folder.get().is_some_and(|it| it.has_start_failed())
+    }
+
     /// Returns true if the operator prefers writes that no disk takes to errors.
     pub(super) fn ignores_problems(&self) -> bool {
         self.persistence().enforced == PersistenceMode::Snapshot
@@ -433,19 +437,23 @@ impl RaftReplica {
     pub fn sync_problem(&self) -> Option<DiskProblem> {
         if !self.durability.has_problem.load(Ordering::Relaxed) {
             None
-        } else if self.durability.is_start_recorded() {
-            self.durability.state.lock().pressure.problem
-        } else {
+        } else if self.durability.has_start_failed() {
             self.is_leader().then_some(DiskProblem::Behind)
+        } else {
+            self.durability.state.lock().pressure.problem
         }
     }
 
-    /// Returns true while a file or a backup needs all writes as entries. Call it while the state is locked.
+    /// Returns true while a file or a backup needs all writes as entries, or they must wait for the record of the start. Call it
+    /// while the state is locked.
     #[must_use]
     #[inline]
     pub fn needs_log(&self) -> bool {
+        let durability = &self.durability;
+        let is_starting =
+            || durability.has_problem.load(Ordering::Relaxed) && !durability.is_start_recorded();
         self.log().is_tapped()
-            || self.durability.is_on() && self.durability.persistence().mode.has_log()
+            || durability.is_on() && (durability.persistence().mode.has_log() || is_starting())
     }
 
     /// Records a change of the locked state without an entry.

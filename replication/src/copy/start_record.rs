@@ -4,7 +4,7 @@
 //! While `node` cannot be replaced, the process and its time ceiling are saved in the name of an empty file, a *note*, which
 //! needs no space. So the next start still recognizes the folder, and repeats no fencing token.
 //!
-//! A single node recovers its partitions in memory meanwhile.
+//! A single node recovers its partitions in memory meanwhile. On a disk that works, writes wait for the record.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -58,6 +58,12 @@ impl Folder {
         let epoch = *self.start.map_epoch.lock();
         self.start.is_listed.load(Ordering::SeqCst)
             && self.map().is_none_or(|saved| !saved.persistence.is_on() || saved.epoch >= epoch)
+    }
+
+    /// Returns true if the start is not recorded, and the disk is full, has failed, or hangs.
+    pub(super) fn has_start_failed(&self) -> bool {
+        let has_error = self.statistics.lock().last_error.is_some();
+        (has_error || self.changes.hangs()) && !self.is_start_recorded()
     }
 
     /// Makes the map of this epoch, or a later one, a part of the record of the start.

@@ -4,7 +4,7 @@ use scatterhoard_check::failure::Failure::{Durability, Liveness};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond};
 use scatterhoard_tests::sim::DiskFault::Stalled;
-use scatterhoard_tests::sim::Outage::PowerCut;
+use scatterhoard_tests::sim::Outage::{PowerCut, Stop};
 use scatterhoard_tests::sim::{Cluster, Connection, Port, Task};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, sample, seed, send};
@@ -226,4 +226,25 @@ fn a_receipt_acknowledges_no_write_beyond_the_permitted_loss() {
     cluster.wait(SECOND * 3 / 2);
     cluster.kill(leader);
     assert!(cluster.wait_task(&second).starts_with("-INDOUBT"), "{Durability}");
+}
+
+#[test]
+fn the_first_writes_after_pong_succeed() {
+    for (count, mode) in [1, 3].into_iter().flat_map(|count| MODES.map(|mode| (count, mode))) {
+        let mut it = Writers::new(count, mode);
+        let nodes = it.cluster.nodes();
+        it.cluster.end_processes(&nodes, Stop);
+        for node in nodes {
+            it.cluster.disk(node).slow_down(SECOND / 10);
+            it.cluster.restart(node);
+        }
+        it.cluster.wait(SECOND / 2);
+        it.connections =
+            WRITES.map(|lines| (it.cluster.open_connection(1, Port::AnyKey), lines)).into();
+        let has_answered =
+            (0..10_000).any(|_| it.cluster.send_command(&it.connections[0].0, "PING") == "PONG");
+        assert!(has_answered, "{Liveness} no PONG");
+        let tasks = it.begin();
+        it.assert_succeed(&tasks);
+    }
 }
