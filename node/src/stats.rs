@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use commands::CommandStats;
 pub(crate) use commands::{BUCKETS_COUNT, CommandCount, bucket_usec_max, percentile_usec_max};
 use keyspace::KeyspaceStats;
+pub(crate) use keyspace::Lookups;
 pub(crate) use latency::LatencyEvents;
 pub(crate) use slots::{SlotCounters, distinct_slots};
 pub(crate) use slow_log::{SlowCommand, SlowLog};
@@ -36,7 +37,10 @@ const OTHER_CODE_BYTES_MAX: usize = 64;
 /// Statistics of a node.
 pub(crate) struct Stats {
     commands: CommandStats,
+    /// The reads that this node has executed as a leader.
     keyspace: KeyspaceStats,
+    /// The reads of this node's clients, wherever they were executed.
+    client_lookups: KeyspaceStats,
     errors: [AtomicU64; ErrorCode::ALL.len()],
     /// Errors that scripts have received from commands, and not passed on to their clients.
     caught_errors: [AtomicU64; ErrorCode::ALL.len()],
@@ -114,6 +118,7 @@ impl Default for Stats {
         Self {
             commands: CommandStats::new(),
             keyspace: KeyspaceStats::default(),
+            client_lookups: KeyspaceStats::default(),
             errors: Default::default(),
             caught_errors: Default::default(),
             other_errors: Mutex::default(),
@@ -217,6 +222,14 @@ impl Stats {
             | Reply::BulkMap(_)
             | Reply::Bool(_) => self.keyspace.count(1, 0),
         }
+    }
+
+    pub(crate) fn count_client_lookups(&self, Lookups { hits, misses }: Lookups) {
+        self.client_lookups.count(hits, misses);
+    }
+
+    pub(crate) fn client_lookups(&self) -> Lookups {
+        Lookups { hits: self.client_lookups.hits(), misses: self.client_lookups.misses() }
     }
 
     pub(crate) fn count_bytes_in(&self, bytes: u64) {
@@ -436,6 +449,7 @@ impl Stats {
     pub(crate) fn reset(&self) {
         self.commands.reset();
         self.keyspace.reset();
+        self.client_lookups.reset();
         self.slots.reset();
         self.other_errors.lock().clear();
         let all = [

@@ -25,7 +25,7 @@ use crate::control::memory_usage::{MemoryUsage, read_proc_bytes};
 use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::shared::VERSION;
-use crate::stats::{CommandCount, Rates};
+use crate::stats::{CommandCount, Lookups, Rates};
 
 /// The port and the database of the client that asks.
 #[derive(Clone, Copy)]
@@ -294,7 +294,7 @@ fn put_compression(core: &AdminContext, lines: &mut Lines) {
     lines.put("compression_running", u8::from(status.running));
 }
 
-fn stats(core: &AdminContext, _: Viewer, lines: &mut Lines) {
+fn stats(core: &AdminContext, viewer: Viewer, lines: &mut Lines) {
     let (stats, Rates { commands, bytes_in, bytes_out }) =
         (&core.shared.stats, core.shared.stats.rates());
     let clients = core.client_registry.stats();
@@ -320,8 +320,12 @@ fn stats(core: &AdminContext, _: Viewer, lines: &mut Lines) {
     lines.put("acl_access_denied_key", keys);
     lines.put("acl_access_denied_channel", channels);
     lines.put("evicted_clients", clients.evicted_count);
-    lines.put("keyspace_hits", stats.hits());
-    lines.put("keyspace_misses", stats.misses());
+    let Lookups { hits, misses } = match viewer.origin {
+        Origin::Cluster => Lookups { hits: stats.hits(), misses: stats.misses() },
+        Origin::AnyKey | Origin::Peer => stats.client_lookups(),
+    };
+    lines.put("keyspace_hits", hits);
+    lines.put("keyspace_misses", misses);
     let pubsub = core.partitions.pubsub.stats();
     lines.put("pubsub_channels", pubsub.channels_count);
     lines.put("pubsub_patterns", pubsub.patterns_count);

@@ -8,6 +8,7 @@ pub(crate) mod version_1;
 
 use std::borrow::Cow;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +25,7 @@ use crate::outcome::Outcome;
 pub(crate) use crate::peer::fence::{Fence, LeaderTerm};
 use crate::peer::kind::RequestKind;
 use crate::shared::Shared;
+use crate::stats::Stats;
 
 /// At this size, a peer gets the replies so far. Its remaining commands were not executed.
 pub(crate) const REPLIES_BYTES_MAX: usize = 4 << 20;
@@ -102,6 +104,7 @@ pub(crate) fn send(
         };
         core.peers.call(target, ConnectionClass::Bulk, kind.number(), request.encode(), respond_by)
     });
+    let stats = Arc::clone(&core.stats);
     async move {
         let Some(call) = call else { return Some(all_with(Outcome::NotDone, count)) };
         let response = tokio::select! {
@@ -111,7 +114,7 @@ pub(crate) fn send(
         };
         Some(match response {
             Ok(response) if response == CONTINUED => return None,
-            Ok(response) => replies_of(Some(response), count),
+            Ok(response) => replies_of(&stats, Some(response), count),
             Err(
                 RpcError::NotSent(_)
                 | RpcError::Refused(_)
@@ -124,10 +127,12 @@ pub(crate) fn send(
     }
 }
 
-/// The replies in a response. If it is lost or malformed, all outcomes are unknown.
-pub(crate) fn replies_of(response: Option<Bytes>, count: usize) -> Replies {
-    let replies = response.and_then(|response| ForwardResponse::decode(&response, count));
-    replies.unwrap_or_else(|| all_with(Outcome::InDoubt, count))
+/// The replies in a response, whose hits and misses it counts. If it is lost or malformed, all outcomes are unknown.
+pub(crate) fn replies_of(stats: &Stats, response: Option<Bytes>, count: usize) -> Replies {
+    let decoded = response.and_then(|response| ForwardResponse::decode(&response, count));
+    let Some((replies, lookups)) = decoded else { return all_with(Outcome::InDoubt, count) };
+    stats.count_client_lookups(lookups);
+    replies
 }
 
 /// Asks a node to cancel the commands of a request that are still queued.

@@ -101,7 +101,7 @@ pub(super) fn send(
             let response = Box::pin(fetch).await;
             // The wait at the leader does not count.
             resolve_by = Instant::now() + request.core.shared.config.write_timeout;
-            forward::replies_of(response, count)
+            forward::replies_of(&request.core.shared.stats, response, count)
         };
         let mut from_successors = Replies::new();
         let successors_know_all = async {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use scatterhoard_command::{Command, KeyspaceCommand, ServerCommand};
 use scatterhoard_resp::{Decoder, Limits, Protocol};
 use scatterhoard_ring::Database;
@@ -11,6 +12,7 @@ use crate::invalidation::tracking::Requester;
 use crate::origin::Origin;
 use crate::partition::routing_table::RoutingTable;
 use crate::peer::forward::{Fence, Senders};
+use crate::stats::{Lookups, Stats};
 
 /// The sender of the next commands, and its options. `forward/options.rs` passes those to other nodes.
 #[derive(Clone)]
@@ -35,6 +37,8 @@ pub(crate) struct Forwarder {
     pub(crate) senders: Senders,
     /// Commands that still wait then are cancelled, even if the timeout of this node is later.
     pub(crate) deadline: Instant,
+    /// Those of its commands so far, for the response.
+    pub(crate) lookups: Mutex<Lookups>,
 }
 
 impl RequestContext {
@@ -55,6 +59,16 @@ impl RequestContext {
     /// The database that the commands use.
     pub(crate) fn database(&self, routes: &RoutingTable) -> Database {
         routes.database(self.port, self.selected)
+    }
+
+    /// Counts hits and misses for the node of the client.
+    #[inline]
+    pub(crate) fn count_lookups(&self, stats: &Stats, lookups: Lookups) {
+        match &self.peer {
+            _ if lookups == Lookups::NONE => {}
+            Some(peer) => *peer.lookups.lock() += lookups,
+            None => stats.count_client_lookups(lookups),
+        }
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {

@@ -12,6 +12,7 @@ use super::{Replies, version_1};
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::peer::fence::Fence;
 use crate::peer::foreign::Foreign;
+use crate::stats::Lookups;
 
 /// Version of the forwarding messages.
 pub(crate) const VERSION: u8 = 4;
@@ -56,6 +57,8 @@ layout! {
         Zero = 7,
         Error { kind: ErrorKind } = 8,
         Redirect { slot: Slot } = 9,
+        /// No outcome: the sum of all commands, after the last reply. It needs cluster version 5.
+        Lookups { hits: u64, misses: u64 } = 10,
     }
 
     impl enum ErrorKind {
@@ -101,8 +104,9 @@ impl ForwardResponse {
     /// Prepares for this many replies of this total size.
     pub(crate) fn reserve(&mut self, count: usize, bytes: usize) {
         const HEAD_BYTES: usize = 5;
+        const LOOKUPS_BYTES: usize = HEAD_BYTES + 16;
         if bytes <= LARGE_REPLY_BYTES {
-            self.bytes.reserve(count * HEAD_BYTES + bytes);
+            self.bytes.reserve(count * HEAD_BYTES + bytes + LOOKUPS_BYTES);
         }
     }
 
@@ -128,6 +132,12 @@ impl ForwardResponse {
         }
     }
 
+    /// Adds the hits and misses of all commands.
+    pub(crate) fn push_lookups(&mut self, Lookups { hits, misses }: Lookups) {
+        ReplyHead { status: Status::Lookups { hits, misses }, reply_bytes: 0 }
+            .write_to(&mut self.bytes);
+    }
+
     /// The encoded response: one part, unless it has a large reply.
     pub(crate) fn into_parts(mut self) -> Vec<Bytes> {
         self.parts.push(self.bytes.freeze());
@@ -135,15 +145,19 @@ impl ForwardResponse {
     }
 
     /// Decodes the response to this many commands, in either form.
-    pub(super) fn decode(response: &Bytes, count: usize) -> Option<Replies> {
+    pub(super) fn decode(response: &Bytes, count: usize) -> Option<(Replies, Lookups)> {
+        let mut lookups = Lookups::NONE;
         let (mut input, mut replies) = (Reader::from(response), Vec::with_capacity(count));
         while !input.is_empty() {
             let ReplyHead { status, reply_bytes } = ReplyHead::read_from(&mut input)?;
             let reply = input.read(reply_bytes as usize)?;
-            replies.push((status.outcome(reply), response.slice_ref(reply)));
+            match status {
+                Status::Lookups { hits, misses } => lookups = Lookups { hits, misses },
+                _ => replies.push((status.outcome(reply)?, response.slice_ref(reply))),
+            }
         }
         replies.resize(count, (Outcome::NotDone, Bytes::new()));
-        Some(replies)
+        Some((replies, lookups))
     }
 }
 
@@ -161,8 +175,8 @@ impl Status {
         }
     }
 
-    fn outcome(self, reply: &[u8]) -> Outcome {
-        match self {
+    fn outcome(self, reply: &[u8]) -> Option<Outcome> {
+        Some(match self {
             Self::Untyped => version_1::outcome_of(reply),
             Self::Value => Outcome::Done(ReplyKind::Value),
             Self::Null => Outcome::Done(ReplyKind::Null),
@@ -172,7 +186,8 @@ impl Status {
             Self::NotDone => Outcome::NotDone,
             Self::Cancelled => Outcome::Cancelled,
             Self::InDoubt => Outcome::InDoubt,
-        }
+            Self::Lookups { .. } => return None,
+        })
     }
 }
 
@@ -192,7 +207,10 @@ mod tests {
     fn the_text_of_a_reply_does_not_change_a_typed_outcome() {
         for text in [&b"-HOARD.REDIRECT 1\r\n"[..], b"-CLUSTERDOWN x\r\n", b"-INDOUBT x\r\n"] {
             let decoded = ForwardResponse::decode(&encode(OutcomeForm::Typed, ERROR, text), 2);
-            assert_eq!(decoded.unwrap(), [(ERROR, text.into()), (Outcome::NotDone, Bytes::new())]);
+            assert_eq!(
+                decoded.unwrap().0,
+                [(ERROR, text.into()), (Outcome::NotDone, Bytes::new())]
+            );
         }
     }
 
@@ -212,7 +230,11 @@ mod tests {
                 (Outcome::InDoubt, b""),
             ] {
                 let encoded = encode(form, outcome, reply);
-                assert_eq!(ForwardResponse::decode(&encoded, 1).unwrap()[0].0, outcome, "{form:?}");
+                assert_eq!(
+                    ForwardResponse::decode(&encoded, 1).unwrap().0[0].0,
+                    outcome,
+                    "{form:?}"
+                );
                 assert!(
                     form == OutcomeForm::Typed || encoded[0] < 4,
                     "version 1 reads {outcome:?}"

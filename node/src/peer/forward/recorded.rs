@@ -8,6 +8,7 @@ use super::message::{ForwardResponse, OutcomeForm};
 use crate::outcome::ErrorKind::*;
 use crate::outcome::Outcome::{self, Cancelled, Done, NotCommitted, NotDone, Redirect};
 use crate::outcome::ReplyKind::{Error, Null, Value, Zero};
+use crate::stats::Lookups;
 
 #[test]
 fn messages_are_those_of_0_1_1() {
@@ -17,7 +18,7 @@ fn messages_are_those_of_0_1_1() {
         response.push(*outcome, &mut reply.clone(), reply.len());
         response.into_parts().concat()
     };
-    let decode = |bytes: &[u8]| ForwardResponse::decode(&Bytes::copy_from_slice(bytes), 1)?.pop();
+    let decode = |bytes: &[u8]| ForwardResponse::decode(&Bytes::copy_from_slice(bytes), 1)?.0.pop();
     let errors = [
         Other,
         WrongType,
@@ -46,4 +47,21 @@ fn messages_are_those_of_0_1_1() {
     let all = Vec::from_iter(errors.iter().chain(&replies).chain(&others).map(|it| it.0));
     assert_all_occur!(all;
         Done(Value | Null | Zero | Error(_)), Redirect(_), NotDone, Cancelled, NotCommitted, Outcome::InDoubt);
+}
+
+#[test]
+fn hits_and_misses_are_those_of_0_1_4() {
+    let encode = |lookups: &Lookups| {
+        let mut response = ForwardResponse::new(OutcomeForm::Typed);
+        response.push(Done(Null), &mut "_\r\n".into(), 3);
+        response.push_lookups(*lookups);
+        response.into_parts().concat()
+    };
+    let decode = |bytes: &[u8]| {
+        let (replies, lookups) = ForwardResponse::decode(&Bytes::copy_from_slice(bytes), 2)?;
+        assert_eq!(replies, [(Done(Null), "_\r\n".into()), (NotDone, Bytes::new())]);
+        Some(lookups)
+    };
+    let lookups = [Lookups { hits: 3, misses: 1 }];
+    Transcript::open("0.1.4/outcomes.txt").check_each("hits and misses", &lookups, encode, decode);
 }

@@ -27,6 +27,7 @@ use crate::server::execute::job_request::{JobRequest, Request};
 use crate::server::forward::continued;
 use crate::server::forward::options::{self, ReceivedOptions};
 use crate::server::request::{Effect, Forwarder, RequestContext};
+use crate::stats::Lookups;
 
 /// The requests in progress, by their sender and nonce. Removing one cancels it.
 #[derive(Default)]
@@ -58,7 +59,8 @@ pub(crate) fn start(
     core.forwarded.0.lock().insert(key, registration);
     let (core, deadline) = (Arc::clone(core), deadline_after(remaining_ms));
     core.shared.tasks.clone().spawn(async move {
-        let peer = Some(Arc::new(Forwarder { fence, senders, deadline }));
+        let peer =
+            Some(Arc::new(Forwarder { fence, senders, deadline, lookups: Mutex::default() }));
         let context =
             RequestContext { peer, ..RequestContext::new(Origin::Peer, database, protocol) };
         let batch = Batch::new(&core, context);
@@ -166,7 +168,7 @@ async fn execute(
     {
         wait.await;
     }
-    replies.response.into_parts()
+    replies.into_parts(&batch)
 }
 
 /// A decoder without a limit for requests: the size of their message was limited already.
@@ -201,6 +203,19 @@ impl ForwardedReplies {
         self.refused
             || self.response.is_full(REPLIES_BYTES_MAX)
             || !self.has_failed && Instant::now() >= deadline
+    }
+
+    /// If the sender cannot read the hits and misses, they count here, so that the sum of all nodes is complete.
+    fn into_parts(mut self, batch: &Batch) -> Vec<Bytes> {
+        let shared = &batch.round.core.shared;
+        match batch.round.context.peer.as_ref().map(|peer| *peer.lookups.lock()) {
+            None | Some(Lookups::NONE) => {}
+            Some(lookups) if shared.allows(Feature::ForwardedHits) => {
+                self.response.push_lookups(lookups)
+            }
+            Some(lookups) => shared.stats.count_client_lookups(lookups),
+        }
+        self.response.into_parts()
     }
 
     async fn finish(&mut self, batch: &mut Batch) {

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 pub(crate) use self::commands::{check_keyspace_command, put_page, put_time};
 use super::job_request::{Body, JobRequest};
 use super::local_read::Room;
-use super::reply_size::reply_bytes_max;
+use super::reply_size::{expanded_bytes_max, reply_bytes_max};
 use super::result::{CommandResult, Message};
 use super::round::{READY_BYTES_MAX, Round};
 use super::script_user::ScriptUser;
@@ -40,7 +40,7 @@ use crate::server::buffer::BudgetShare;
 use crate::server::context::ServerContext;
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::request::{Effect, RequestContext};
-use crate::stats::distinct_slots;
+use crate::stats::{Lookups, distinct_slots};
 
 /// A job starts no further request when its entry or its replies have this size. With one more request, each
 /// still fits into a message to a peer.
@@ -99,6 +99,7 @@ pub(crate) fn submit(
         sender,
         messages: Vec::new(),
         commands_counts: Vec::new(),
+        lookups: Lookups::NONE,
         held_bytes: 0,
         has_tracked_keys: false,
         share: BudgetShare::new(&round.core.clients.buffers),
@@ -120,6 +121,8 @@ struct Evaluation {
     messages: Vec<Message>,
     /// For each request with a slot: the number of its commands with keys. They are counted after the commit.
     commands_counts: Vec<(Slot, u64)>,
+    /// Those of the requests with a result. They are counted after the commit, too.
+    lookups: Lookups,
     /// Size of the replies and the messages.
     held_bytes: usize,
     has_tracked_keys: bool,
@@ -167,11 +170,13 @@ impl Evaluation {
         };
         let Evaluator { slot, commands_count, may_span_slots, messages, messages_bytes, .. } =
             evaluator;
+        let lookups = evaluator.lookups;
         self.has_tracked_keys |= evaluator.has_tracked_keys;
         let (kind, held_bytes) = (result?, self.held_bytes + reply.len() + messages_bytes);
         self.share.resize(held_bytes).or(Err(Abort::ReplyTooBig))?;
         self.held_bytes = held_bytes;
         self.messages.extend(messages);
+        self.lookups += lookups;
         // The run has counted its steps.
         if let Some(request) = request {
             self.commands_counts.extend(slot.map(|slot| (slot, commands_count)));
@@ -277,6 +282,7 @@ impl Job for Evaluation {
         for &(slot, count) in &self.commands_counts {
             self.core.shared.stats.slots.add(slot, count);
         }
+        self.caller.count_lookups(&self.core.shared.stats, self.lookups);
         // A session that has ended does not need its results.
         let _ignored = self.sender.send(self.results);
     }
@@ -344,6 +350,7 @@ struct Evaluator<'e> {
     has_crossed_slots: bool,
     /// Number of executed commands with keys.
     commands_count: u64,
+    lookups: Lookups,
     /// The kind of the reply to the last write.
     write_kind: Option<ReplyKind>,
     messages: Vec<Message>,
@@ -376,11 +383,13 @@ impl<'e> Evaluator<'e> {
             deadline,
             long_time: Duration::ZERO,
             value_bytes_max: job.core.shared.value_bytes_max(),
-            reply_bytes_max: reply_bytes_max(&job.core, job.caller.origin),
+            reply_bytes_max: reply_bytes_max(&job.core, job.caller.origin)
+                .min(expanded_bytes_max(&job.core)),
             slot: None,
             may_span_slots: false,
             has_crossed_slots: false,
             commands_count: 0,
+            lookups: Lookups::NONE,
             write_kind: None,
             messages: Vec::new(),
             messages_bytes: 0,

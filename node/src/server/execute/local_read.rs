@@ -10,6 +10,7 @@ use scatterhoard_store::{MeasuredReply, Overlay, Read, Reply, Store, UnixMillis}
 use crate::invalidation::tracking::TrackingId;
 use crate::partition::Partition;
 use crate::server::context::ServerContext;
+use crate::stats::Lookups;
 
 /// The state that a read sees.
 #[derive(Clone, Copy)]
@@ -18,6 +19,22 @@ pub(crate) enum View<'s> {
     Store(&'s Store, UnixMillis),
     /// The same with the writes of a job.
     Draft(&'s Store, &'s Overlay),
+}
+
+impl View<'_> {
+    /// The hits and misses of a read with this result. A long one counts now, unless it is executed in slices.
+    #[inline]
+    pub(crate) fn lookups(self, read: &Read<'_>, result: &Result<Reply<'_>, NotServed>) -> Lookups {
+        let exists = |key: &[u8]| match self {
+            Self::Store(store, time) => store.value_type(key, time).is_some(),
+            Self::Draft(store, overlay) => overlay.value_type(store, key).is_some(),
+        };
+        match result {
+            Ok(reply) => Lookups::of(read, reply, exists),
+            Err(NotServed::TooLong) if !read.has_many_keys() => Lookups::of_keys(read, exists),
+            Err(_) => Lookups::NONE,
+        }
+    }
 }
 
 /// The caller's decision about a reply of some size. It comes before values are copied, so that one request cannot use

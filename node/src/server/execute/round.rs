@@ -13,6 +13,7 @@ use crate::server::buffer::IDLE_BYTES_MAX;
 use crate::server::context::ServerContext;
 use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::request::RequestContext;
+use crate::stats::Lookups;
 
 /// A round takes no further command at this size of its replies, so that a pipeline of large reads cannot keep all of
 /// them in memory.
@@ -37,6 +38,8 @@ pub(crate) struct Round {
     pub(crate) ready: Vec<u8>,
     pub(crate) writes_bytes: usize,
     pub(crate) read_work_bytes: usize,
+    /// They are counted together, at the end of the round.
+    pub(crate) lookups: Lookups,
     /// True if the last command alone fills the round with its work.
     pub(crate) has_long_command: bool,
     /// Memory to prepare for the next command, after the round.
@@ -62,6 +65,7 @@ impl Round {
             ready: Vec::new(),
             writes_bytes: 0,
             read_work_bytes: 0,
+            lookups: Lookups::NONE,
             has_long_command: false,
             prefault_bytes: 0,
             tries_count: 0,
@@ -80,6 +84,7 @@ impl Round {
 
     #[inline]
     pub(crate) fn clear(&mut self) {
+        self.context.count_lookups(&self.core.shared.stats, std::mem::take(&mut self.lookups));
         self.ready.clear();
         if self.ready.capacity() > IDLE_BYTES_MAX {
             self.ready = Vec::new();

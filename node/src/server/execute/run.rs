@@ -30,6 +30,7 @@ use crate::partition::admission::Admitted;
 use crate::partition::{Partition, weight};
 use crate::server::errors::ErrorReply;
 use crate::server::request_limits::fits_into_log;
+use crate::stats::Lookups;
 
 /// A write that copies or visits more bytes is no part of a job with other commands: a job executes it twice.
 const JOINED_WRITE_BYTES_MAX: usize = 256 << 10;
@@ -73,6 +74,8 @@ pub(crate) struct Run {
     has_lost_lease: bool,
     /// True after a check that this node still leads.
     is_checked: bool,
+    /// Those of the reads that were answered at once. They count unless the lease is lost.
+    pub(crate) lookups: Lookups,
     work: Option<Box<Work>>,
 }
 
@@ -94,7 +97,14 @@ impl Run {
     #[inline]
     pub(crate) fn new(partition: &Arc<Partition>) -> Self {
         let partition = Arc::clone(partition);
-        Self { partition, lease: None, has_lost_lease: false, is_checked: false, work: None }
+        Self {
+            partition,
+            lease: None,
+            has_lost_lease: false,
+            is_checked: false,
+            lookups: Lookups::NONE,
+            work: None,
+        }
     }
 
     #[cfg(test)]

@@ -291,6 +291,9 @@ impl Batch {
 
     #[inline]
     pub(super) fn clear(&mut self) {
+        for run in self.runs.iter().filter(|run| !run.has_lost_lease()) {
+            self.round.lookups += run.lookups;
+        }
         self.round.clear();
         self.parts.clear();
         self.parts.shrink_to(PARTS_KEPT_COUNT_MAX);

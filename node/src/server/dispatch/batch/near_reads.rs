@@ -15,6 +15,7 @@ use crate::server::context::ServerContext;
 use crate::server::execute::reply_size::fits;
 use crate::server::execute::result::CommandResult;
 use crate::server::request::Effect;
+use crate::stats::Lookups;
 
 /// Format of the reply to a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +61,9 @@ impl Batch {
             return None;
         }
         if values.iter().all(Option::is_some) {
-            let kind = self.round.put_reply(&self.reply_of(&values, shape)?);
+            let reply = self.reply_of(&values, shape)?;
+            self.round.lookups += Lookups::of_values(&reply);
+            let kind = self.round.put_reply(&reply);
             return Some(self.push_ready(position, PartKind::Ready, kind));
         }
         let (leader, lane) = (self.remote_leader(location)?, self.lane(partition));
@@ -91,9 +94,10 @@ impl Batch {
     }
 
     /// The result of a read after its loads. If a value is still missing, a retry reads at the leader.
-    pub(super) fn near_result(&self, read: usize) -> CommandResult {
+    pub(super) fn near_result(&mut self, read: usize) -> CommandResult {
         let reply =
             self.near_reads[read].as_ref().and_then(|it| self.reply_of(&it.values, it.shape));
+        self.round.lookups += reply.as_ref().map_or(Lookups::NONE, Lookups::of_values);
         reply.map_or(CommandResult::NOT_DONE, |reply| CommandResult::Plain(reply.into_owned()))
     }
 

@@ -27,10 +27,11 @@ use crate::server::dispatch::plan::{Plan, plan_request};
 use crate::server::errors::ErrorReply;
 use crate::server::execute::job_request::Request;
 use crate::server::execute::long_replies::INLINE_BYTES_MAX;
-use crate::server::execute::reply_size::fits;
+use crate::server::execute::reply_size::{expanded_bytes_max, fits};
 use crate::server::execute::result::CommandResult;
 use crate::server::execute::round::READY_BYTES_MAX;
 use crate::server::request::{Effect, decoder};
+use crate::stats::Lookups;
 
 /// A retry takes one command, and this many for each one that the previous attempt has completed. So the work for commands
 /// that are not reached, and the replies that wait, stay proportional to the progress.
@@ -204,7 +205,9 @@ impl Backlog {
     /// Returns true if the results so far fit into the limits for one reply, and for all clients together.
     fn has_room(&mut self) -> bool {
         let round = &self.batch.round;
-        fits(&round.core, round.context.origin, self.pieces_bytes())
+        let bytes = self.pieces_bytes();
+        fits(&round.core, round.context.origin, bytes)
+            && bytes <= expanded_bytes_max(&round.core)
             && self.share.resize(self.held_bytes).is_ok()
     }
 
@@ -273,6 +276,7 @@ impl Backlog {
         } else if let Some(empty) = round.core.confirm_absent(location.database, deadline).await {
             let reply = entry.with_request(buffer, |request| match request {
                 Request::Command(_, Command::Read(read)) => {
+                    round.core.shared.stats.count_client_lookups(Lookups::of_keys(read, |_| false));
                     empty.read_across_slots(read, empty.stamp())
                 }
                 Request::Command(..) | Request::Atomic(_) => unreachable!("it is a read"),

@@ -1,12 +1,14 @@
 //! Single commands inside scripts and transactions.
 
+use std::time::Duration;
+
 use scatterhoard_command::{
     Command, CommandError, DiskWait, Glob, KeyspaceCommand, PubSubQuery, ScanKind, ServerCommand,
     SessionCommand, TopicKind, encode_error, encode_reply, keys_of_read, keys_of_write,
 };
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Database;
-use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, UnixMillis, ValueType, Write};
+use scatterhoard_store::{Cursor, Overlay, Read, Reply, Sort, ValueType, Write};
 use tokio::time::Instant;
 
 use super::{Abort, Evaluator, Message};
@@ -42,10 +44,10 @@ pub(crate) fn check_keyspace_command(
 }
 
 /// Writes the reply to `TIME`.
-pub(crate) fn put_time(reply: &mut Encoder<'_>, now: UnixMillis) {
+pub(crate) fn put_time(reply: &mut Encoder<'_>, since_epoch: Duration) {
     reply.array(2);
-    reply.bulk((now.millis() / 1000).to_string().as_bytes());
-    reply.bulk((now.millis() % 1000 * 1000).to_string().as_bytes());
+    reply.bulk(since_epoch.as_secs().to_string().as_bytes());
+    reply.bulk(since_epoch.subsec_micros().to_string().as_bytes());
 }
 
 /// Writes the reply to `SCAN`.
@@ -80,7 +82,7 @@ impl Evaluator<'_> {
             Command::Session(SessionCommand::PubSub(query)) => self.query_pubsub(query, out)?,
             Command::Session(command) => self.session(command, out),
             Command::Server(ServerCommand::Time) => {
-                put_time(out, self.partition.clock.running_at(Instant::now()))
+                put_time(out, self.partition.clock.report(Instant::now()))
             }
             Command::Server(command) if self.serve_node(command, out) => {}
             Command::Write(_)
@@ -121,12 +123,13 @@ impl Evaluator<'_> {
             read,
             reader: self.reader,
         };
-        let served = self.draft.view(|overlay, store| {
-            let read = || local.execute(View::Draft(store, overlay), |bytes| self.room_for(bytes));
-            let reply = store.untouched_if(self.draft.no_touch, read)?;
-            encode_reply(out, &reply);
-            Ok(())
+        let (lookups, served) = self.draft.view(|overlay, store| {
+            let view = View::Draft(store, overlay);
+            let execute = || local.execute(view, |bytes| self.room_for(bytes));
+            let result = store.untouched_if(self.draft.no_touch, execute);
+            (view.lookups(read, &result), result.map(|reply| encode_reply(out, &reply)))
         });
+        self.lookups += lookups;
         match served {
             Ok(()) => Ok(()),
             Err(NotServed::TooLong) => self.read_long(read, out),
@@ -338,7 +341,7 @@ impl Evaluator<'_> {
         }
     }
 
-    /// A random key, or else the first key that exists.
+    /// A random key, or else a random one of the first page that has keys.
     fn random_key(&self) -> Result<Option<Vec<u8>>, Abort> {
         let mut key = self.draft.view(|overlay, store| {
             overlay.random_key(store, self.core.shared.rng.next_u64()).map(<[u8]>::to_vec)
@@ -346,7 +349,9 @@ impl Evaluator<'_> {
         let mut next = Some(Cursor::START);
         while let (None, Some(cursor)) = (&key, next) {
             let (after, mut keys) = self.scan(cursor, PAGE_KEYS_COUNT, None, None)?;
-            (key, next) = (keys.pop(), Some(after).filter(|&it| it != Cursor::START));
+            let at = self.core.shared.rng.next_u64().checked_rem(keys.len() as u64);
+            key = at.map(|at| keys.swap_remove(at as usize));
+            next = Some(after).filter(|&it| it != Cursor::START);
         }
         Ok(key)
     }

@@ -10,7 +10,11 @@ use super::{Abort, Evaluator};
 use crate::partition::admission::Admitted;
 use crate::partition::draft::{Draft, NotLogged};
 use crate::partition::job::Place;
+use crate::server::buffer::BudgetShare;
 use crate::server::execute::local_read::{admit, ineffective_touch};
+use crate::server::execute::long_reads::reserve_expansion;
+use crate::server::execute::reply_size::expanded_bytes_max;
+use crate::stats::Lookups;
 
 impl Evaluator<'_> {
     /// Executes a read whose attempt was too long.
@@ -24,9 +28,16 @@ impl Evaluator<'_> {
         }
         let sort = read.sort_with_patterns();
         self.run_long(|evaluator| {
-            let keys = evaluator.draft.detach(keys_of_read(read), sort);
+            let mut has_room = evaluator.room_for_patterns();
+            let keys = evaluator.draft.detach(keys_of_read(read), sort, &mut has_room);
+            let _share;
             let measured = match &keys {
-                Ok(keys) => keys.read(read),
+                Ok(keys) => {
+                    _share =
+                        reserve_expansion(evaluator.core, keys, read, evaluator.reply_bytes_max)
+                            .ok_or(Abort::ReplyTooBig)?;
+                    keys.read(read)
+                }
                 Err(error) => (Reply::Error(*error), 0),
             };
             let reply = admit(evaluator.core, read, measured, |bytes| evaluator.room_for(bytes));
@@ -35,18 +46,28 @@ impl Evaluator<'_> {
         })
     }
 
+    /// Admits the size of the values that the patterns of a sort have expanded. They count as memory of clients until the result is dropped.
+    fn room_for_patterns(&self) -> impl FnMut(usize) -> bool + use<> {
+        let bytes_max = expanded_bytes_max(self.core);
+        let mut share = BudgetShare::new(&self.core.clients.buffers);
+        move |bytes| bytes <= bytes_max && share.resize(bytes).is_ok()
+    }
+
     /// Executes a read of many keys. No entry is applied during a job, so all slices see the same state.
-    fn read_in_slices(&self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
+    fn read_in_slices(&mut self, read: &Read<'_>, out: &mut Encoder<'_>) -> Result<(), Abort> {
         let exists = ineffective_touch(self.core, read);
         let read = exists.as_ref().unwrap_or(read);
         let division = read.division().expect("a read of many keys can be divided");
         let (mut found_count, mut bytes) = (None, 0);
+        let mut lookups = Lookups::NONE;
         if let Division::Listed(_, keys, _) = division {
             out.array(keys.len());
         }
         for slice in division.slices(SLICE_KEYS_COUNT) {
+            let left_bytes = self.reply_bytes_max.saturating_sub(bytes);
             let mut put = |(reply, reply_bytes): MeasuredReply<'_>| {
                 bytes += reply_bytes;
+                lookups += Lookups::of(&slice, &reply, |_| false);
                 let reply = admit(self.core, &slice, (reply, bytes), |bytes| self.room_for(bytes));
                 match reply.or(Err(Abort::ReplyTooBig))? {
                     Reply::Array(values) => values.iter().for_each(|it| encode_reply(out, it)),
@@ -62,12 +83,17 @@ impl Evaluator<'_> {
             {
                 Some(result) => result?,
                 // It has too many compressed values to expand them while the store is locked.
-                None => put(self
-                    .draft
-                    .view_slice(|overlay, store| overlay.detach(store, keys_of_read(&slice)))
-                    .read(&slice))?,
+                None => {
+                    let keys = self
+                        .draft
+                        .view_slice(|overlay, store| overlay.detach(store, keys_of_read(&slice)));
+                    let _share = reserve_expansion(self.core, &keys, &slice, left_bytes)
+                        .ok_or(Abort::ReplyTooBig)?;
+                    put(keys.read(&slice))?;
+                }
             }
         }
+        self.lookups += lookups;
         found_count.into_iter().for_each(|count| out.integer(count));
         Ok(())
     }
@@ -109,8 +135,10 @@ impl Evaluator<'_> {
 
     /// A step sees only its own keys, so the result of a sort with patterns is logged.
     fn store_sorted(&mut self, sort: &Sort<'_>, to: &[u8]) -> Result<Reply<'static>, Abort> {
-        let evaluate =
-            |draft: &Draft| draft.detach([sort.key].into_iter(), Some(sort))?.evaluate(sort);
+        let mut has_room = self.room_for_patterns();
+        let mut evaluate = |draft: &Draft| {
+            draft.detach([sort.key].into_iter(), Some(sort), &mut has_room)?.evaluate(sort)
+        };
         let sorted = match self.draft.view(|overlay, store| overlay.evaluate(store, sort)) {
             Ok(Some(list)) => Ok(list),
             Ok(None) => self.run_long(|evaluator| Ok(evaluate(evaluator.draft)))?,

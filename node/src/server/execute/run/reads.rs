@@ -5,7 +5,7 @@ use std::time::Duration;
 use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::{Command, keys_of_read};
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{DetachedKeys, Overlay, Read, Store};
+use scatterhoard_store::{Overlay, Read, Store};
 use tokio::time::Instant;
 
 use super::{Joined, Run, item_of};
@@ -82,8 +82,9 @@ impl Run {
         let view = View::Store(&store, self.partition.time(round.now));
         let read_once = || self.local_read(round, slot, read).execute(view, room_for);
         let no_touch = round.core.shared.settings.is_untouched(round.context.requester.no_touch);
-        let kind = match store.untouched_if(no_touch, read_once) {
-            Ok(reply) => round.put_reply(&reply),
+        let result = store.untouched_if(no_touch, read_once);
+        let kind = match &result {
+            Ok(reply) => round.put_reply(reply),
             Err(NotServed::TooBig) => round.put_error(&ErrorReply::ReplyTooBig),
             Err(NotServed::TooLong) => return Err(Delay::TooLong),
             Err(NotServed::Later) if prefault_bytes == 0 => return Ok(Joined::Declined),
@@ -92,6 +93,7 @@ impl Run {
                 return Ok(Joined::NextRun);
             }
         };
+        self.lookups += view.lookups(read, &result);
         round.read_work_bytes += store.read_work_bytes(read);
         self.count_read(round, slot, read);
         Ok(if self.lease.is_some() { Joined::Leased(kind) } else { Joined::Answered(kind) })
@@ -168,15 +170,19 @@ async fn read_alone(
         unreachable!("it was parsed as a read");
     };
     let local = LocalRead { core, partition, slot, read, reader: item.reader };
-    let read_now = |store: &Store, time| -> Result<_, Box<DetachedKeys>> {
+    let read_now = |store: &Store, time| {
         let room_for = |bytes| Room::enough_if(fits(core, context.origin, bytes));
-        match local.execute(View::Store(store, time), room_for) {
+        let view = View::Store(store, time);
+        let result = local.execute(view, room_for);
+        let lookups = view.lookups(read, &result);
+        let result = match result {
             Ok(reply) => Ok(CommandResult::Plain(reply.into_owned())),
             Err(NotServed::TooLong) => Err(Box::new(store.detach(read, time))),
             Err(NotServed::TooBig | NotServed::Later) => {
                 Ok(CommandResult::Failed(ErrorReply::ReplyTooBig))
             }
-        }
+        };
+        (result, lookups)
     };
     let no_touch = core.shared.settings.is_untouched(context.requester.no_touch);
     let query = |store: &Store, now| {
@@ -185,7 +191,9 @@ async fn read_alone(
             .then(|| store.untouched_if(no_touch, || read_now(store, time)))
     };
     let deadline = deadline + partition.wait_until_decided(read).await;
-    let keys = match partition.read(deadline, query).await?? {
+    let (result, lookups) = partition.read(deadline, query).await??;
+    context.count_lookups(&core.shared.stats, lookups);
+    let keys = match result {
         Ok(result) => return Some(result),
         Err(keys) => *keys,
     };
