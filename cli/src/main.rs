@@ -18,7 +18,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use scatterhoard_node::settings::units;
-use scatterhoard_node::{ClusterVersion, StartError};
+use scatterhoard_node::{ClusterVersion, REDIS_VERSION, StartError};
 use scatterhoard_transfer::{EXIT_USAGE, print_text, remote};
 
 use crate::admin::{balancing, compression, persistence, queues, replicas, shard, status, top};
@@ -89,7 +89,10 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Upgrade(args) => admin::upgrade(&args),
         Command::Completions(args) => Ok(generated::print_completions(args.shell)),
         Command::Man(args) => generated::write_man_pages(&args.dir),
-        Command::Version => {
+        Command::Version { redis } => {
+            if redis {
+                print_text(&format!("Redis server v={REDIS_VERSION} compatible: "));
+            }
             let (release, commit) = (env!("CARGO_PKG_VERSION"), env!("HOARD_COMMIT"));
             let (first, latest) = (ClusterVersion::FIRST, ClusterVersion::LATEST);
             print_text(&format!(

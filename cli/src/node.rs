@@ -7,11 +7,12 @@ mod supervisor;
 mod takeover;
 
 use std::cell::Cell;
+use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::pin::pin;
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -21,6 +22,7 @@ use scatterhoard_node::{Environment, Node, Secret, StartError, StateDir, SystemS
 use signal_hook::consts::SIGHUP;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 use self::log::Log;
@@ -114,17 +116,18 @@ async fn run_node(
         Node::listen_on(config, Environment { state_dir, ..Environment::system() }, others);
     let node = tokio::select! {
         biased;
-        signal = stop.next_signal() => {
+        signal = stop.first_request() => {
             info!(signal, "stopped before listening");
             return Ok(Ending::Break(ExitCode::SUCCESS));
         }
         node = listening => node?,
     };
     add_listeners(&node, settings, log);
+    stop.command = settings.config.replaces_redis.then(|| node.accept_shutdown());
     let _pid_file = settings.pid_file.as_deref().and_then(PidFile::create);
     let entered = tokio::select! {
         biased;
-        signal = stop.next_signal() => {
+        signal = stop.first_request() => {
             match node.is_importing() {
                 true => info!(signal, "stopped before the import was finished; the next start repeats it"),
                 false => info!(signal, "stopped before joining the cluster"),
@@ -149,7 +152,7 @@ async fn run_node(
         info!(addresses = %node.addresses(), "node is up");
     }
     systemd.notify("READY=1");
-    serve_as_member(&node, &settings.config, stop).await
+    serve_as_member(&node, settings, stop).await
 }
 
 fn add_listeners(node: &Node, settings: &Settings, log: &Log) {
@@ -162,8 +165,25 @@ fn add_listeners(node: &Node, settings: &Settings, log: &Log) {
     }
 }
 
+/// Writes the line for launchers where Redis would, when the keys are served. A node that joins again does not repeat it.
+async fn announce(node: &Node, settings: &Settings) -> Infallible {
+    static ANNOUNCED: Once = Once::new();
+    node.serving().await;
+    let line = start_message::ready_line(&settings.config);
+    ANNOUNCED.call_once(|| match settings.log_file {
+        Some(_) => info!("{line}"),
+        None => print_text(&format!("{line}\n")),
+    });
+    std::future::pending().await
+}
+
 /// Serves until a signal, a request to leave, or the removal from the cluster.
-async fn serve_as_member(node: &Node, config: &Config, stop: &mut Stop) -> anyhow::Result<Ending> {
+async fn serve_as_member(
+    node: &Node,
+    settings: &Settings,
+    stop: &mut Stop,
+) -> anyhow::Result<Ending> {
+    let config = &settings.config;
     let leave_timeout = config.leave_timeout;
     let is_leaving = Cell::new(false);
     let requested_leave = async {
@@ -181,11 +201,12 @@ async fn serve_as_member(node: &Node, config: &Config, stop: &mut Stop) -> anyho
     };
     tokio::select! {
         biased;
-        signal = stop.next_signal() => {
+        signal = stop.first_request() => {
             info!(reason = signal, "leaving; a second signal stops the process immediately");
             finish(node, node.stop(leave_timeout), stop).await.map(Ending::Break)
         }
         () = requested_leave => finish(node, async {}, stop).await.map(Ending::Break),
+        never = announce(node, settings) => match never {},
         () = removal => {
             node.shutdown().await;
             if let Some(reason) = node.fork_reason() {
@@ -247,7 +268,7 @@ async fn finish(
     };
     tokio::select! {
         biased;
-        signal = stop.next_signal() => {
+        signal = stop.further_signal() => {
             warn!(signal, "stopped before the handover was complete");
             Ok(ExitCode::FAILURE)
         }
@@ -258,10 +279,12 @@ async fn finish(
     }
 }
 
-/// The signals that stop a node.
+/// The signals and the command that stop a node.
 struct Stop {
     terminate: Signal,
     interrupt: Signal,
+    command: Option<watch::Receiver<bool>>,
+    is_by_command: bool,
 }
 
 impl Stop {
@@ -269,7 +292,30 @@ impl Stop {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
+            command: None,
+            is_by_command: false,
         })
+    }
+
+    /// Waits for a signal or for `SHUTDOWN`, and returns its name.
+    async fn first_request(&mut self) -> &'static str {
+        let mut command = self.command.clone();
+        tokio::select! {
+            biased;
+            signal = self.next_signal() => signal,
+            Some(()) = async { command.as_mut()?.changed().await.ok() } => {
+                self.is_by_command = true;
+                "SHUTDOWN"
+            }
+        }
+    }
+
+    /// Waits for a signal that ends a handover. The first after `SHUTDOWN` does not: supervisors send it after their stop script.
+    async fn further_signal(&mut self) -> &'static str {
+        if self.is_by_command {
+            self.next_signal().await;
+        }
+        self.next_signal().await
     }
 
     /// Waits for the next signal and returns its name.

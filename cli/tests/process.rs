@@ -32,6 +32,10 @@ fn help_and_version_are_printed() {
     let details = version.strip_prefix(hoard(&["--version"], &[]).1.trim_end()).unwrap();
     assert!(details.starts_with(" (commit "), "{version}");
     assert!(details.ends_with(", cluster versions 1 to 5)\n"), "{version}");
+    assert_eq!(
+        hoard(&["version", "--redis"], &[]).1,
+        format!("Redis server v=7.4.2 compatible: {version}")
+    );
     let (code, _, err) = hoard(&[], &[]);
     assert_eq!(code, Some(2));
     assert!(err.contains("Usage: hoard <COMMAND>"), "{err}");

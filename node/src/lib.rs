@@ -47,13 +47,15 @@ pub use scatterhoard_ring::{
     ClusterVersion, DatabaseSet, InvalidDatabaseSet, LostMajority, PartitionCount, PersistenceMode,
     Sharding, Weight,
 };
+#[doc(hidden)]
+pub use scatterhoard_script::REDIS_VERSION;
 pub use scatterhoard_store::{Compression, EventFilter, Policy, UnknownEventClass, UnknownPolicy};
 pub use start_error::StartError;
 
 /// All settings, also as text, for programs that read them from flags or files.
 pub mod settings {
     pub use crate::config::{
-        Config, Flag, RedisPaths, SETTINGS, Section, Setting, TextKind, parse_partition_count,
-        units,
+        Config, Flag, Marks, RedisPaths, SETTINGS, Section, Setting, TextKind,
+        parse_partition_count, units, unused_directives,
     };
 }

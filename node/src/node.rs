@@ -23,13 +23,14 @@ use tracing::{info, warn};
 
 use self::ports::Ports;
 use crate::admin::context::AdminContext;
-use crate::admin::monitor;
+use crate::admin::{monitor, startup};
 use crate::clock::{SyncedClock, SystemClock, WallClock};
 use crate::config::{Config, InitialSetting, RuntimeConfig};
 use crate::control::announcer;
 use crate::control::clock_step;
 use crate::control::clock_sync;
 use crate::control::cold_start;
+use crate::control::compression_mode;
 use crate::control::conf_record;
 use crate::control::context::ControlContext;
 use crate::control::controller;
@@ -44,6 +45,7 @@ use crate::control::membership;
 use crate::control::persistence_mode;
 use crate::control::recovery;
 use crate::control::reshape;
+use crate::control::setting_warnings;
 use crate::control::state_file;
 use crate::control::state_file::StateDir;
 use crate::control::upgrade;
@@ -297,6 +299,7 @@ impl Node {
             core.shared.tasks.spawn(health::watch_round_trips(Arc::clone(&core.control)));
             core.shared.tasks.spawn(key_move::end_abandoned_moves(Arc::clone(core)));
             conf_edits::apply(core).await;
+            core.shared.spawn(setting_warnings::log(Arc::clone(&core.control)));
             Ok(())
         })
     }
@@ -326,6 +329,19 @@ impl Node {
         read: impl Fn() -> Result<Vec<String>, String> + Send + Sync + 'static,
     ) {
         let _first_stays = self.core.shared.users.line_reader.set(Arc::new(read));
+    }
+
+    /// Permits `SHUTDOWN` while the receiver exists. The program must stop the node when its value changes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn accept_shutdown(&self) -> tokio::sync::watch::Receiver<bool> {
+        self.core.stop_request.subscribe()
+    }
+
+    /// After [`Self::join_or_create`] and an import: returns when the keys are served.
+    #[doc(hidden)]
+    pub fn serving(&self) -> BoxFuture<'_, ()> {
+        Box::pin(startup::wait_until_serving(&self.core.admin))
     }
 
     /// Starts defragmentation with the global allocator of the program. Call it at most once, in the runtime of the node.
@@ -472,9 +488,11 @@ impl Node {
 
 /// Starts the tasks that run before the node is a member.
 async fn start_serving(core: &Arc<ServerContext>, ports: Ports) {
+    compression_mode::load(&core.control).await;
     conf_record::load(&core.control).await;
     recovery::positions::start(&core.control).await;
     core.shared.spawn(forks::serve(Arc::clone(&core.control)));
+    core.shared.spawn(controller::record_places(Arc::clone(&core.control)));
     watch_users(core);
     core.shared.tasks.spawn(routing_table::serve(Arc::clone(&core.partitions)));
     core.shared.tasks.spawn(pubsub::tasks::serve(Arc::clone(&core.partitions.pubsub)));
@@ -501,6 +519,7 @@ fn apply_initial_settings(core: &ServerContext, settings: Vec<InitialSetting>) {
             InitialSetting::TrackedKeysCount(count) => {
                 core.invalidation.tracking.set_keys_count_limit(count)
             }
+            InitialSetting::Unused(setting) => core.shared.settings.unused.store(setting),
             InitialSetting::Ignored => {}
         }
     }

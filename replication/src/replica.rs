@@ -38,6 +38,7 @@ use crate::runtime::Executor;
 use crate::state_machine::{Applier, ApplyTurns, Corrupt, StateMachine};
 use crate::{RaftTimers, compaction};
 
+mod follower_wait;
 mod heartbeats;
 mod leadership;
 mod majority_sync;
@@ -604,6 +605,13 @@ impl RaftReplica {
     #[must_use]
     pub fn is_any_follower_full(&self) -> bool {
         self.pressure.is_any_full()
+    }
+
+    /// The nodes for which [`Self::is_any_follower_full`] holds.
+    #[must_use]
+    pub fn full_followers(&self) -> Vec<NodeId> {
+        let nodes = self.members().nodes;
+        self.pressure.full_followers().iter().filter_map(|it| nodes.get(it).copied()).collect()
     }
 
     /// Records the memory shortage of a follower that had applied this entry, as a response to an append does.

@@ -33,7 +33,7 @@ pub(crate) use self::bench::{BenchArgs, BenchCommand};
 pub(crate) use self::export::{ExportArgs, ExportFormat};
 pub(crate) use self::generated::{CompletionsArgs, ManArgs};
 pub(crate) use self::import::ImportArgs;
-pub(crate) use self::node::{CheckConfigArgs, Layer, NodeArgs};
+pub(crate) use self::node::{CheckConfigArgs, Layer, NodeArgs, ValueForm};
 pub(crate) use self::node_flags::{NodeSettings, Ports, port_offset};
 pub(crate) use self::queues::{
     DeadLetterName, QueueArgs, QueuesArgs, QueuesCommand, SelectionArgs,
@@ -242,7 +242,11 @@ pub(crate) enum Command {
     /// Write man pages of all commands
     Man(ManArgs),
     /// Print the release, its commit, and the cluster versions that it supports
-    Version,
+    Version {
+        /// Begin with the compatible version of Redis, as redis-server --version does
+        #[arg(long)]
+        redis: bool,
+    },
 }
 
 /// The error message of clap on one line, without the usage, which `--help` shows.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use scatterhoard_node::settings::Config;
-use scatterhoard_node::{Node, Roles};
+use scatterhoard_node::{Node, REDIS_VERSION, Roles};
 
 use crate::args::port_offset;
 use crate::config::address::port_beside;
@@ -41,6 +41,15 @@ pub(super) fn text(node: &Node, settings: &Settings) -> String {
         text += "for nodes on other machines, restart this one with --secret-file FILE --advertise IP\n";
     }
     text + roles_advice(config)
+}
+
+/// Contains the words for which launchers search the log of Redis.
+pub(super) fn ready_line(config: &Config) -> String {
+    let release = env!("CARGO_PKG_VERSION");
+    let transport = if config.unixsocket_only { "unix" } else { "tcp" };
+    format!(
+        "hoard {release}, compatible with Redis version={REDIS_VERSION} * Ready to accept connections {transport}"
+    )
 }
 
 fn roles_advice(config: &Config) -> &'static str {

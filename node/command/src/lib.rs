@@ -65,7 +65,7 @@ pub use monitor::{MonitorHead, write_monitor_line};
 pub use owned::OwnedCommand;
 pub use parse::{BlockTimeout, first_stream_id_index, parse};
 pub use persistence::{
-    DiskWait, ExportCommand, ExportContent, ExportOptions, SaveCommand, SyncOption,
+    DiskWait, ExportCommand, ExportContent, ExportOptions, SaveCommand, Shutdown, SyncOption,
 };
 pub use pubsub::{ChannelKind, PubSubQuery, TopicKind};
 pub use reply::{encode_error, encode_reply};

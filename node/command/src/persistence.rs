@@ -15,6 +15,19 @@ pub enum SaveCommand {
     Rewrite,
 }
 
+/// The options of `SHUTDOWN`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shutdown {
+    /// No option, or only those without an effect: `NOSAVE`, `NOW` and `FORCE`.
+    Stop,
+    /// `SAVE`: stops only after a save.
+    Save,
+    /// `SAVE FORCE`: also stops if the save fails.
+    TrySave,
+    /// `ABORT`
+    Abort,
+}
+
 /// `WAITAOF numlocal numreplicas timeout`. The default waits for nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

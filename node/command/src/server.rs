@@ -2,7 +2,7 @@
 
 use crate::{
     ClusterCommand, CommandSpec, Credentials, DiskWait, ExportCommand, FunctionCommand, Glob,
-    SaveCommand, ScriptCommand,
+    SaveCommand, ScriptCommand, Shutdown,
 };
 
 /// A command for the node or the cluster.
@@ -42,6 +42,8 @@ pub enum ServerCommand<'a> {
     LastSave,
     /// `SAVE`, `BGSAVE` and `BGREWRITEAOF`
     Save(SaveCommand),
+    /// `SHUTDOWN`: no reply, unless it fails.
+    Shutdown(Shutdown),
     /// `WAITAOF` with a number above 0: how many leaders and followers have the earlier writes on disk.
     WaitForDisks(DiskWait),
     /// `SYNC`, `REPLCONF` and `HOARD.EXPORT`

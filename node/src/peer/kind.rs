@@ -81,6 +81,8 @@ request_kinds! {
     ForwardCombined = 0x38,
     /// Requests evictions from the partitions that the target leads, and samples of their keys.
     Evict = 0x41,
+    /// Sets the eviction policy of the target.
+    SetPolicy = 0x40,
     /// Reports the seal of a partition that is being reshaped.
     Seal = 0x42,
     /// As `ReplicaInfo`, with the content of the data folder. Sent while persistence is on.
@@ -105,7 +107,7 @@ request_kinds! {
     KeyMove = 0x46,
     /// Requests the next piece of some keys in the RDB format.
     Export = 0x48,
-    /// Starts or polls a save, or asks how far logs are on disk.
+    /// Starts or polls a save, or asks how far logs are on disk or at followers.
     Disk = 0x49,
     /// Polls or closes the stream of invalidations for the sender's tracking clients.
     Tracking = 0x4a,

@@ -27,6 +27,7 @@ pub(crate) mod persistence;
 pub(super) mod pubsub;
 pub(crate) mod scripts;
 mod server;
+mod shutdown;
 mod slot_stats;
 mod slowlog;
 #[cfg(test)]
@@ -109,6 +110,7 @@ pub(super) struct ConnectionState {
     slow_requests: Vec<slowlog::SlowRequests>,
     export: export::ExportState,
     pub(super) writes: EarlierWrites,
+    writes_since_wait: EarlierWrites,
     /// Set while the client monitors other nodes.
     feed_readers: Option<DropGuard>,
 }
@@ -161,6 +163,7 @@ impl ConnectionState {
             slow_requests: Vec::new(),
             export: export::ExportState::default(),
             writes: EarlierWrites::default(),
+            writes_since_wait: EarlierWrites::default(),
             feed_readers: None,
         };
         state.log_out();
@@ -306,6 +309,7 @@ impl ConnectionState {
     /// The index in `runs` for a command that differs from the one before.
     fn find_run(&mut self, spec: &'static CommandSpec, request_at: usize) -> usize {
         self.writes.record_command(&self.core, spec);
+        self.writes_since_wait.record_command(&self.core, spec);
         let number = self.core.shared.stats.number(spec);
         let at = self.runs.iter().position(|run| run.number == number).unwrap_or_else(|| {
             if self.runs.len() == RUNS_COUNT_MAX {

@@ -7,6 +7,7 @@ use scatterhoard_command::ServerCommand;
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Database, DatabaseSlot, Endpoints, NodeId, Slot, SlotRange};
 use scatterhoard_store::Store;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::admin::cluster_view::endpoint_of;
@@ -56,6 +57,8 @@ pub(crate) struct ServerContext {
     pub(super) saves: Saves,
     pub(super) redis_files: Option<RedisFiles>,
     pub(super) node_commands: NodeCommands,
+    /// True after `SHUTDOWN`, which is refused while this has no receiver.
+    pub(crate) stop_request: watch::Sender<bool>,
 }
 
 /// The route of a slot.
@@ -97,6 +100,7 @@ impl ServerContext {
             exports: Exports::default(),
             saves: Saves::default(),
             node_commands,
+            stop_request: watch::Sender::default(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod restores;
 mod saves;
+mod shutdown;
 
 use std::fs::{self, File};
 use std::net::SocketAddr;

@@ -6,7 +6,7 @@ use super::{Parsed, Request, is_option, server, table};
 use crate::error::{ECHO_CHARS_MAX, printable};
 use crate::{
     CommandError, ExportCommand, ExportContent, ExportOptions, SaveCommand, ServerCommand,
-    SyncOption, number,
+    Shutdown, SyncOption, number,
 };
 
 const ALL_KEYS: &str = "O(n) in the number of all keys";
@@ -15,6 +15,7 @@ table! { Server;
     save [Admin NoScript NoAsyncLoading NoMulti] "1.0.0" "Writes new data files, and waits for them" complexity ALL_KEYS;
     bgsave "[SCHEDULE]" [Admin NoScript NoAsyncLoading] "1.0.0" "Starts to write new data files";
     bgrewriteaof [Admin NoScript NoAsyncLoading] "1.0.0" "Starts to replace the data files by compact ones";
+    shutdown "[NOSAVE|SAVE] [NOW] [FORCE] [ABORT]" [Admin NoScript Loading Stale NoMulti AllowBusy] "1.0.0" "Stops the node" complexity ALL_KEYS;
     sync [Admin NoScript NoAsyncLoading NoMulti] "1.0.0" "Sends an RDB file, and closes the connection" complexity ALL_KEYS;
     replconf "[option value [option value ...]]" [Admin NoScript Loading Stale AllowBusy] "3.0.0" "Sets options for SYNC";
 }
@@ -30,6 +31,25 @@ fn bgsave(request: Request<'_>) -> Parsed<'_> {
         1 => SaveCommand::Background,
         2 if is_option(request.word(1), "SCHEDULE") => SaveCommand::Scheduled,
         _ => return Err(CommandError::Syntax),
+    }))
+}
+
+fn shutdown(request: Request<'_>) -> Parsed<'_> {
+    const OPTIONS: [&str; 5] = ["NOSAVE", "SAVE", "NOW", "FORCE", "ABORT"];
+    let mut given = [false; OPTIONS.len()];
+    for at in 1..request.len() {
+        let option = OPTIONS.iter().position(|it| is_option(request.word(at), it));
+        given[option.ok_or(CommandError::Syntax)?] = true;
+    }
+    let [no_save, save, now, force, abort] = given;
+    if no_save && save || abort && (no_save || save || now || force) {
+        return Err(CommandError::Syntax);
+    }
+    server(ServerCommand::Shutdown(match (abort, save, force) {
+        (true, _, _) => Shutdown::Abort,
+        (false, true, true) => Shutdown::TrySave,
+        (false, true, false) => Shutdown::Save,
+        (false, false, _) => Shutdown::Stop,
     }))
 }
 

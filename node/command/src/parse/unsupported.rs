@@ -40,7 +40,6 @@ const ALTERNATIVES: &[(&str, &str)] = &[
         "Scatterhoard replicates only between its own nodes; `hoard export` and `redis-cli --rdb` write an RDB file",
     ),
     ("failover", "Scatterhoard elects leaders automatically; use `hoard drain` to empty a node"),
-    ("shutdown", "SHUTDOWN is not supported; use `hoard leave`, or send SIGTERM to the node"),
     (
         "sentinel",
         "this is not the Sentinel port; open one with `hoard node --sentinel PORT`, or connect without Sentinel",

@@ -58,7 +58,7 @@ fn no_unsupported_command_of_redis_7_2_is_unknown() {
         cluster|addslots cluster|addslotsrange cluster|bumpepoch cluster|count-failure-reports cluster|delslots \
         cluster|delslotsrange cluster|flushslots cluster|replicate cluster|reset cluster|saveconfig \
         cluster|set-config-epoch cluster|setslot failover module|load module|loadex module|unload \
-        pfdebug pfselftest psync replicaof shutdown slaveof";
+        pfdebug pfselftest psync replicaof slaveof";
     for name in names.split(' ') {
         let words: Vec<_> = name.split('|').map(word).collect();
         let parsed = parse(Args::from(&words), NOW);
@@ -77,6 +77,9 @@ fn texts_of_later_versions() {
         "migrate h 1 k 0 0 keys a",
         "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
     );
+    check("shutdown save nosave", "ERR syntax error");
+    check("shutdown abort now", "ERR syntax error");
+    check("shutdown later", "ERR syntax error");
     check("bgsave now", "ERR syntax error");
     check("replconf capa", "ERR syntax error");
     check("replconf capa eof x 1", "ERR Unrecognized REPLCONF option: x");

@@ -17,7 +17,6 @@ use crate::admin::roles;
 use crate::admin::startup;
 use crate::origin::Origin;
 use crate::server::clients::scope_of;
-use crate::server::context::ServerContext;
 use crate::server::dispatch::messages;
 use crate::server::execute::result::CommandResult;
 use crate::stats::ErrorCode;
@@ -82,11 +81,7 @@ impl ConnectionState {
             }
             SessionCommand::Reset => self.reset(out).await,
             SessionCommand::Monitor => self.start_monitor(&mut reply).await,
-            // An acknowledged write is already on a majority, so there is nothing to wait for. Waiting would
-            // not increase the guaranteed number of replicas.
-            SessionCommand::Wait { .. } => {
-                reply.integer(acked_replicas_min(&self.core, self.origin))
-            }
+            SessionCommand::Wait { .. } => reply.integer(self.acked_replicas_min()),
             SessionCommand::WaitForFiles => self.poll_disks(DiskWait::default(), &mut reply).await,
             SessionCommand::Probe => self.probe(out).await,
             SessionCommand::Subscribe { kind, names } => self.subscribe(kind, &names, out).await,
@@ -265,24 +260,4 @@ pub(crate) fn put_identity(reply: &mut Encoder<'_>, client: u64, mode: &str) {
     reply.bulks(["server", "redis", "version", REDIS_VERSION]);
     reply.named_numbers(&[("proto", version), ("id", client)]);
     reply.bulks(["mode", mode]);
-}
-
-/// Number of other replicas that certainly have every write acknowledged on this port: a majority of each
-/// partition's voters, without the leader. With three replicas that is 1.
-fn acked_replicas_min(core: &ServerContext, origin: Origin) -> i64 {
-    let routes = core.partitions.routing.load();
-    let acked =
-        |partition: &crate::partition::Partition| partition.group.members().voters.len() / 2;
-    let minimum = match origin {
-        Origin::Cluster | Origin::Peer => routes.led_shards().iter().map(|it| acked(it)).min(),
-        Origin::AnyKey => core.shared.cluster_map.newest().and_then(|map| {
-            let counts =
-                map.partitions.iter().filter(|(_, it)| it.is_open).map(|(&id, partition)| {
-                    let placed = partition.placement.replicas.len() / 2;
-                    routes.local(id).map_or(placed, |routes| acked(routes).min(placed))
-                });
-            counts.min()
-        }),
-    };
-    i64::try_from(minimum.unwrap_or(0)).unwrap_or(0)
 }

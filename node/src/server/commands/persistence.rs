@@ -1,6 +1,7 @@
-//! Commands about the disks of the nodes, and their messages.
+//! Commands about the disks of the nodes and the progress of replicas, and their messages.
 
 pub(crate) mod disk_wait;
+mod follower_wait;
 #[cfg(test)]
 mod recorded;
 pub(crate) mod redis_files;
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use self::disk_wait::Progress;
+use self::follower_wait::FollowerWait;
 use self::saves::{SaveRequest, SaveState};
 use crate::peer::forward::target_of;
 use crate::peer::request::{Request as _, requests};
@@ -23,7 +25,7 @@ use crate::server::context::ServerContext;
 /// No request waits for a disk.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Sent only while the cluster has a mode of persistence, so all members can read it.
+/// Those about disks are sent only while the cluster has a mode of persistence, so all members can read them.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum DiskRequest {
     BeginSave(SaveRequest),
@@ -31,6 +33,8 @@ pub(crate) enum DiskRequest {
     PollSave(u64),
     /// Asks who has the logs of partitions on disk, up to an index or up to their end.
     Synced(Vec<(PartitionId, Option<u64>)>),
+    /// Needs [`Feature::FollowerCounts`](scatterhoard_ring::Feature::FollowerCounts).
+    Followers(FollowerWait),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -38,6 +42,7 @@ pub(crate) enum Response {
     Save(SaveState),
     /// Omits the partitions that the node does not lead.
     Synced(Vec<(PartitionId, Progress)>),
+    Followers(u8),
 }
 
 impl Versioned for DiskRequest {}
@@ -60,6 +65,7 @@ pub(crate) async fn execute(core: &Arc<ServerContext>, request: DiskRequest) -> 
         DiskRequest::BeginSave(request) => Response::Save(saves::begin_local(core, request)),
         DiskRequest::PollSave(number) => Response::Save(core.saves.state_of(number)),
         DiskRequest::Synced(indexes) => Response::Synced(disk_wait::report(core, &indexes).await),
+        DiskRequest::Followers(wait) => Response::Followers(wait.execute(core).await),
     }
 }
 

@@ -13,7 +13,6 @@ use super::slowlog::serve_slow_log;
 use super::{ConnectionState, NextAction, functions, keyspace, migrate, scripts};
 use crate::admin::info;
 use crate::admin::roles::{self, Address, Role};
-use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::server::context::ServerContext;
 use crate::server::execute::evaluation::put_time;
@@ -62,7 +61,7 @@ impl ConnectionState {
             ServerCommand::Latency(command) => self.serve_latency(command, &mut reply),
             ServerCommand::SlowLog(command) => serve_slow_log(&self.core, command, &mut reply),
             ServerCommand::Memory(command) => serve_memory(&self.core, command, &mut reply),
-            ServerCommand::Time => put_time(&mut reply, self.core.shared.wall.now()),
+            ServerCommand::Time => put_time(&mut reply, self.core.shared.wall.report()),
             ServerCommand::Role => {
                 roles::settle(&self.core.admin, self.origin).await;
                 put_role(&self.core, self.origin, &mut reply);
@@ -74,6 +73,7 @@ impl ConnectionState {
                     Err(text) => self.put_error_text(&mut reply, &text),
                 }
             }
+            ServerCommand::Shutdown(it) => Box::pin(self.shut_down(it, &mut reply)).await,
             ServerCommand::WaitForDisks(wait) => self.poll_disks(wait, &mut reply).await,
             ServerCommand::Export(command) => self.serve_export(command, &mut reply).await,
             ServerCommand::Modules => reply.array(0),
@@ -86,9 +86,7 @@ impl ConnectionState {
                 Box::pin(migrate::serve(&self.core, source, &migration, &mut reply)).await;
                 self.count_error_reply(&out[start..]);
             }
-            ServerCommand::Lolwut => reply.verbatim(&format!(
-                "{PICTURE}\nScatterhoard {VERSION}, compatible with Redis ver. {REDIS_VERSION}\n"
-            )),
+            ServerCommand::Lolwut => reply.verbatim(&picture()),
         }
         NextAction::Continue
     }
@@ -133,6 +131,11 @@ pub(crate) fn serve_at_once(
         _ => return false,
     }
     true
+}
+
+/// The reply to `LOLWUT`.
+fn picture() -> String {
+    format!("{PICTURE}\nScatterhoard {VERSION}, compatible with Redis ver. {REDIS_VERSION}\n")
 }
 
 /// The reply to `ROLE`.

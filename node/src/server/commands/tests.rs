@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use scatterhoard_cluster::{Network, SystemNet};
+use scatterhoard_command::{ServerCommand, Shutdown};
 use scatterhoard_ring::{Endpoints, Slot};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -93,6 +94,24 @@ pub(super) const CROSS_SLOT: &str = "-CROSSSLOT Keys in request don't hash to th
     or use an unsharded database (by default, SELECT 1; with --standalone, 0)";
 
 const WRONG: &str = "-WRONGPASS invalid username-password pair or user is disabled.";
+
+#[tokio::test]
+async fn shutdown_needs_the_consent_of_the_program_the_users_and_a_local_client() {
+    let node = Node::listen(config(), Environment::system()).await.unwrap();
+    let addr = node.addresses().endpoints().any_key;
+    assert!(replies_to(addr, &["SHUTDOWN"]).await.contains("not supported"));
+    let requests = node.accept_shutdown();
+    assert!(replies_to(addr, &["SHUTDOWN"]).await.contains("knows no users"));
+    node.join_or_create().await.unwrap();
+
+    let client = node.core.admit_client(([192, 0, 2, 1], 1).into(), addr, AnyKey).ok().unwrap();
+    let state = &mut super::ConnectionState::new(std::sync::Arc::clone(&node.core), client, AnyKey);
+    let mut reply = Vec::new();
+    state.serve_server(ServerCommand::Shutdown(Shutdown::Stop), &mut reply).await;
+    assert!(reply.starts_with(b"-ERR SHUTDOWN needs a connection over loopback"));
+    assert!(!*requests.borrow());
+    node.shutdown().await;
+}
 
 #[tokio::test]
 async fn commands_before_authentication_are_rejected() {

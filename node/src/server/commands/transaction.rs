@@ -113,9 +113,13 @@ impl Transaction {
         if self.is_aborted {
             return Ok(());
         }
+        let had_keys = self.database.is_some();
         let executor = owned
             .command()
             .map_or(Ok(Executor::Leader), |it| self.admit(selected, database, it))?;
+        if !had_keys && self.database.is_some() && !self.local_commands.is_empty() {
+            self.pass_times_to_leader();
+        }
         let lengths = owned.args().iter().map(<[u8]>::len);
         self.held_bytes += owned.held_bytes();
         match executor {
@@ -130,6 +134,23 @@ impl Transaction {
         }
         self.commands_count += 1;
         self.check_size(limits)
+    }
+
+    /// Lets the leader execute each `TIME` before the first key. The session would read its clock after all later commands.
+    fn pass_times_to_leader(&mut self) {
+        let mut of_leader = std::mem::take(&mut self.commands).into_iter();
+        for (position, owned) in std::mem::take(&mut self.local_commands) {
+            let placed_count = self.commands.len() + self.local_commands.len();
+            self.commands.extend(of_leader.by_ref().take(position - placed_count));
+            if matches!(owned.command(), Ok(Command::Server(ServerCommand::Time))) {
+                // Its bytes are counted already.
+                self.words_count += 1 + owned.args().len();
+                self.commands.push(owned);
+            } else {
+                self.local_commands.push((position, owned));
+            }
+        }
+        self.commands.extend(of_leader);
     }
 
     fn admit(
@@ -156,6 +177,7 @@ impl Transaction {
             | Command::Session(SessionCommand::Monitor)
             | Command::Server(
                 ServerCommand::Save(SaveCommand::Save)
+                | ServerCommand::Shutdown(_)
                 | ServerCommand::Export(
                     ExportCommand::Sync
                     | ExportCommand::Begin(_)

@@ -68,7 +68,7 @@ impl Site {
         assert!(metrics.contains(&format!("\nhoard_dump_failed {}\n", u8::from(has_failed))));
     }
 
-    fn error_of(&self, line: &str) -> String {
+    pub(super) fn error_of(&self, line: &str) -> String {
         let mut client = Connection::open(self.addr(), TIMEOUT).expect("the node listens");
         client.send_raw(&commands(line)).expect("the node reads");
         let Value::Error(text) = client.receive().expect("it answers") else {
@@ -86,7 +86,6 @@ fn a_job_finds_a_current_dump_and_the_original_is_kept() {
     let dir = site.cluster.dir().display().to_string();
     let names = ["dbfilename", "a.rdb", "dir", &dir].map(|it| Value::bulk(it.to_owned()));
     assert_eq!(server.run("CONFIG GET dir dbfilename"), Value::Array(names.to_vec()));
-    assert!(site.error_of("SHUTDOWN SAVE").contains("not supported"));
 
     server.run("SET k polled");
     let last = site.last_save();

@@ -47,18 +47,23 @@ pub(crate) struct Progress {
     counts: DiskCounts,
 }
 
-/// The writes of a connection that no `WAITAOF` has confirmed.
+/// The writes of a connection that no `WAITAOF`, or no `WAIT`, has confirmed.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum EarlierWrites {
     #[default]
     None,
     /// The first was sent after this number of recoveries.
     After(u64),
-    /// A `WAITAOF` has reported that they may be lost. The next write begins anew.
+    /// Such a command has found that they may be lost. The next write begins anew.
     Doubtful,
 }
 
 impl EarlierWrites {
+    /// Returns true if a partition was recovered after the first of them.
+    pub(super) fn may_be_lost(self, core: &ServerContext) -> bool {
+        self != Self::None && self != Self::After(recoveries_count(core))
+    }
+
     /// Must precede the command.
     #[inline]
     pub(crate) fn record_command(&mut self, core: &ServerContext, spec: &CommandSpec) {
@@ -135,8 +140,7 @@ impl<'c> Waiter<'c> {
         let Some(map) = routes.cluster_map().filter(|_| is_append_only(core)) else {
             return self.partitions.clear();
         };
-        self.may_have_lost_writes |=
-            matches!(self.writes, EarlierWrites::After(count) if count != recoveries_count(core));
+        self.may_have_lost_writes |= self.writes.may_be_lost(core);
         // The children of a reshape start without an answer.
         self.partitions.retain(|id, _| map.partitions.contains_key(id));
         let mut requests = BTreeMap::<NodeId, Vec<_>>::new();

@@ -1,4 +1,4 @@
-//! The recorded messages of saves and `WAITAOF`.
+//! The recorded messages of saves, `WAITAOF` and `WAIT`.
 
 use scatterhoard_recorded::{Transcript, Variants};
 use serde_json::json;
@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{DiskRequest, Response};
 
 #[test]
-fn messages_are_those_of_0_1_1() {
+fn messages_are_those_of_their_releases() {
     let mut transcript = Transcript::open("0.1.1/disk.txt");
     let mut variants = Variants::default();
     let requests = json!([
@@ -20,5 +20,10 @@ fn messages_are_those_of_0_1_1() {
         {"Save": {"Failed": "x"}}, {"Synced": [[3, {"generation": 4, "index": 9, "counts": counts}]]},
     ]);
     transcript.check_serde::<Response>("responses", &mut variants, responses);
+
+    let mut transcript = Transcript::open("0.1.4/disk.txt");
+    let wait = json!({"partitions": {"3": 4}, "followers_count": 2, "remaining_ms": 87});
+    transcript.check_serde::<DiskRequest>("requests", &mut variants, json!([{"Followers": wait}]));
+    transcript.check_serde::<Response>("responses", &mut variants, json!([{"Followers": 2}]));
     variants.assert_complete();
 }

@@ -212,6 +212,12 @@ pub(crate) async fn serve(
     }
 }
 
+/// As `SAVE`, after the saves in progress. Returns false if it has failed, which is logged.
+pub(crate) async fn save_last(core: &Arc<ServerContext>, origin: Origin) -> bool {
+    let (started, _unread) = oneshot::channel();
+    run(core, origin, SaveRequest::Scheduled, started).await == Some(Ok(()))
+}
+
 /// Saves on the nodes of a port, and reports the start if it succeeds. `None`: this node is busy, and nothing has started.
 async fn run(
     core: &Arc<ServerContext>,

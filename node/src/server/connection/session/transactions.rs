@@ -13,6 +13,7 @@ use scatterhoard_ring::{Database, DatabaseSlot, Slot};
 use super::{NextAction, Session};
 use crate::origin::Origin;
 use crate::outcome::{ErrorKind, ReplyKind};
+use crate::partition::admission::FullMembers;
 use crate::server::commands::transaction::Transaction;
 use crate::server::context::Route;
 use crate::server::dispatch;
@@ -57,7 +58,8 @@ impl Session {
             let is_out_of_memory = || spec.needs_memory() && self.lacks_memory(database, command);
             let error = self.routing_error(selected, command);
             let error = error.and_then(|it| self.unless_divided(it, selected, &owned));
-            error.or_else(|| is_out_of_memory().then_some(ErrorReply::OutOfMemory))
+            let full = || ErrorReply::OutOfMemory(FullMembers::own(&self.control.core().shared));
+            error.or_else(|| is_out_of_memory().then(full))
         });
         if let Some(error) = error {
             self.control.transaction.is_aborted = true;
@@ -312,9 +314,7 @@ impl Session {
     }
 }
 
-/// Returns true for the unsupported commands that Redis rejects only in a transaction.
+/// Returns true for the unsupported command that Redis rejects only in a transaction.
 fn is_forbidden_in_transaction(args: Args<'_>) -> bool {
-    let is_named =
-        |name: &str| args.get(0).is_some_and(|it| it.eq_ignore_ascii_case(name.as_bytes()));
-    ["shutdown", "psync"].into_iter().any(is_named)
+    args.get(0).is_some_and(|it| it.eq_ignore_ascii_case(b"psync"))
 }

@@ -16,6 +16,7 @@ impl Session {
         use SessionCommand::{Asking, Client, Echo, Ping, ReadOnly, ReadWrite, Select, Wait};
         match command {
             _ if !self.batch.has_to_wait() => false,
+            Command::Session(Wait { replicas, .. }) if self.exceeds_majority(*replicas) => false,
             Command::Session(Select { database }) => {
                 *database == i32::from(self.control.database().index())
             }
@@ -28,6 +29,11 @@ impl Session {
             }
             _ => false,
         }
+    }
+
+    /// Returns true if `WAIT` has to ask the leaders.
+    fn exceeds_majority(&self, replicas: i64) -> bool {
+        replicas > 0 && replicas > self.control.acked_replicas_min()
     }
 
     pub(super) async fn serve_unbatched(
@@ -65,6 +71,15 @@ impl Session {
         let wait = match command {
             Command::Server(ServerCommand::WaitForDisks(wait)) => Some(wait),
             Command::Server(ServerCommand::Export(ExportCommand::Sync)) => None,
+            Command::Session(SessionCommand::Wait { replicas, timeout_ms })
+                if self.exceeds_majority(replicas) =>
+            {
+                if !self.put_denial(args) {
+                    Box::pin(self.control.wait_for_followers(replicas, timeout_ms, &mut self.out))
+                        .await;
+                }
+                return NextAction::Continue;
+            }
             command => return self.serve_alone(args, command).await,
         };
         self.control.publish_command();
@@ -86,6 +101,7 @@ pub(super) fn may_block(command: &Command<'_>) -> bool {
         | Command::Server(
             ServerCommand::WaitForDisks(_)
             | ServerCommand::Migrate(_)
+            | ServerCommand::Shutdown(_)
             | ServerCommand::Save(SaveCommand::Save)
             | ServerCommand::Export(ExportCommand::Sync),
         ) => true,
