@@ -3,6 +3,7 @@
 #   docker compose up --detach
 #   export REDISCLI_AUTH=$(docker compose exec -T n1 cat /etc/hoard/password)
 #   redis-cli set greeting hello
+#   docker compose exec -e HOARD_REQUIREPASS="$REDISCLI_AUTH" n1 hoard shard 1
 
 x-image: &image
   image: hoard:0.1.4
@@ -28,7 +29,10 @@ x-node: &node
   depends_on:
     secrets: {condition: service_completed_successfully}
   healthcheck:
-    test: [CMD, hoard, ready]
+    # Only this node: `hoard ready` also fails while another one is down. The image has no curl.
+    test:
+      - CMD-SHELL
+      - exec 3<>/dev/tcp/127.0.0.1/8379 && printf 'GET /ready HTTP/1.0\r\n\r\n' >&3 && head -n 1 <&3 | grep ' 200 '
     interval: 5s
     start_period: 2m
   restart: unless-stopped
@@ -39,6 +43,7 @@ services:
   secrets:
     <<: *image
     build: .
+    user: "0:0"
     command:
       - sh
       - -ec

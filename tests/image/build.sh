@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Builds the last stage of the Dockerfile with Buildah, without a registry. debootstrap replaces the base image, and
-# HOARD_BIN and HOARD_WRITER_BIN the first stage. Writes the files of the image to $1/root, and its settings to $1/image.json.
-# Needs root, and a mount namespace of its own.
+# Builds the last stages of the Dockerfile with Buildah, without a registry. debootstrap replaces the base image, and
+# HOARD_BIN and HOARD_WRITER_BIN the first stage. Writes the files of the image to $1/root, and its settings to $1/image.json
+# and $1/unprivileged.json. Needs root, and a mount namespace of its own.
 set -euo pipefail
 
 out=$1
@@ -23,8 +23,14 @@ install -D --strip "$HOARD_BIN" "$out/stage/programs/hoard"
 install --strip "$HOARD_WRITER_BIN" "$out/stage/programs/hoard-writer"
 install -D --mode 644 --target-directory "$out/stage/doc" LICENSE-APACHE LICENSE-MIT
 sed -n '/^FROM debian/,$p' Dockerfile >"$out/Dockerfile"
-buildah build --isolation chroot --pull-never --format docker --build-context "build=$out/stage" \
-  --file "$out/Dockerfile" --tag localhost/hoard . >"$out/build.log"
-buildah inspect --type image localhost/hoard >"$out/image.json"
-cp --archive --link "$(buildah mount "$(buildah from --pull-never localhost/hoard)")" "$out/root"
+# The modes of a checkout with a strict umask.
+install -D --mode 750 --target-directory "$out/stage/context/packaging/image" packaging/image/*
+build() {
+  buildah build --isolation chroot --pull-never --format docker --build-context "build=$out/stage" \
+    --file "$out/Dockerfile" --tag "localhost/$1" "${@:2}" "$out/stage/context" >"$out/$1.log"
+  buildah inspect --type image "localhost/$1" >"$out/$1.json"
+}
+build image
+build unprivileged --target unprivileged
+cp --archive --link "$(buildah mount "$(buildah from --pull-never localhost/image)")" "$out/root"
 rm -rf "$out"/{storage,storage-run,stage}

@@ -15,9 +15,16 @@ import time
 from pathlib import Path
 
 OUT = Path(os.environ["OUT"])
-IMAGE = json.loads((OUT / "image.json").read_text())["Docker"]["config"]
 TIMEOUT_SECONDS = 120
 numbers = itertools.count(2)
+
+
+def read_image(name):
+    """The settings of an image, without the random host name of its build."""
+    return json.loads((OUT / f"{name}.json").read_text())["Docker"]["config"] | {"Hostname": ""}
+
+
+IMAGE = read_image("image")
 
 
 def run(*words, **options):
@@ -66,7 +73,7 @@ class Container:
         script = f"""
             mkdir root layer; mount -t tmpfs none layer; mkdir layer/upper layer/work
             mount -t overlay none -o lowerdir=../../root,upperdir=layer/upper,workdir=layer/work root
-            mount -t proc none root/proc; mount --rbind /dev root/dev
+            mount -t proc none root/proc; mount --rbind /dev root/dev; mount -t tmpfs none root/dev/shm
             echo 'hosts: files' >root/etc/nsswitch.conf; cp hosts root/etc/hosts
             {self.mounts(volumes)}
             echo; read -r _
@@ -106,6 +113,8 @@ class Container:
         user = self.service.get("user") or IMAGE["User"] or "0:0"
         variables = IMAGE["Env"] + [f"{name}={value}" for name, value in self.service.get("environment", {}).items()]
         start = ["env", "-i", f"--chdir={self.service.get('working_dir') or IMAGE['WorkingDir'] or '/'}"]
+        if self.service.get("cap_drop") == ["ALL"]:
+            start = ["setpriv", "--bounding-set=-all", "--inh-caps=-all", *start]
         return ["chroot", f"--userspec={user}", str(self.folder / "root"), *start, *variables, *command]
 
     def execute(self, *command):

@@ -1,26 +1,32 @@
 """The image as a replacement for that of Redis, with subcommands of hoard, and in compose.yaml."""
 
 import os
+import re
 import shlex
 import signal
 import subprocess
+import tempfile
 import unittest
 from pathlib import Path
 
 from engine import (
+    IMAGE,
     Container,
     create_network,
     new_address,
     new_folder,
+    read_image,
     read_services,
     run,
     wait_until,
 )
 
+ROOT = Path(__file__).parents[2]
 REDIS_USER, HOARD_USER = 999, 10001
+OTHER_USER = 70
 
 
-def write_redis_volume(folder, *flags):
+def write_redis_volume(folder, *flags, user=REDIS_USER):
     """The volume of a stopped Redis in which `old` is 1. Only its user can read it."""
     folder.mkdir(parents=True, exist_ok=True)
     words = ["redis-server", "--bind", "127.0.0.1", "--dir", folder, *flags]
@@ -28,7 +34,27 @@ def write_redis_volume(folder, *flags):
         wait_until(lambda: run("redis-cli", "set", "old", "1").stdout == "OK\n", lambda: "Redis does not start")
         run("redis-cli", "shutdown", "save")
     for path in [folder, *folder.rglob("*")]:
-        os.chown(path, REDIS_USER, REDIS_USER)
+        os.chown(path, user, user)
+
+
+def write_private(path, text=""):
+    """Writes a file that only another user can read, as well as its missing folders. Returns all that is new."""
+    folders = [it for it in reversed(path.parents) if not it.exists()]
+    for folder in folders:
+        folder.mkdir(0o700)
+    path.touch(0o600)
+    path.write_text(text)
+    for it in [*folders, path]:
+        os.chown(it, OTHER_USER, OTHER_USER)
+    return [*folders, path]
+
+
+def permissions(paths):
+    return {it: (it.stat().st_uid, it.stat().st_gid, oct(it.stat().st_mode)) for it in paths}
+
+
+def bind(source, target, **fields):
+    return {"type": "bind", "source": source, "target": target} | fields
 
 
 class Case(unittest.TestCase):
@@ -44,7 +70,7 @@ class Case(unittest.TestCase):
     def launch(self, command, **fields):
         service = {
             "command": shlex.split(command),
-            "volumes": [{"type": "bind", "source": "data", "target": "/data"}],
+            "volumes": [bind("data", "/data")],
             "healthcheck": {"test": ["CMD", "redis-cli", "ping"]},
         }
         return self.launch_service(service | fields)
@@ -115,8 +141,134 @@ class InPlaceOfRedis(Case):
         self.assertEqual(node.wait(), 1)
         self.assertIn("cannot import /data/dump.rdb", node.log())
 
+    def test_a_variable_with_flags_causes_a_warning_without_its_value(self):
+        for command, name, is_expected in [
+            ("", "VALKEY_EXTRA_FLAGS", True),
+            ("sh -c valkey-server", "VALKEY_EXTRA_FLAGS", True),
+            ("redis-server", "REDIS_ARGS", True),
+            ("sh -c 'valkey-server $VALKEY_EXTRA_FLAGS'", "VALKEY_EXTRA_FLAGS", False),
+        ]:
+            node = self.start(command, environment={name: "--requirepass hidden"}, volumes=[])
+            self.assertEqual(f"{name} has no effect" in node.log(), is_expected, command)
+            self.assertNotIn("hidden", node.log())
+            self.assertIn("DENIED" if is_expected else "NOAUTH", node.ask("get k"))
+
+    def test_without_capabilities_the_node_stays_root(self):
+        node = self.start("--requirepass pw", cap_drop=["ALL"])
+        self.assertEqual((node.user(), node.ask("set k 1", "pw"), node.stop()), (0, "OK", 0))
+        self.assertIn("stays root", node.log())
+        node = self.start("--requirepass pw")
+        self.assertEqual((node.user(), node.ask("incr k", "pw"), node.stop()), (REDIS_USER, "2", 0))
+        # It must not start empty beside files that it cannot read.
+        self.assertNotEqual(self.launch("--requirepass pw", cap_drop=["ALL"]).wait(), 0)
+
+
+class Files(Case):
+    def assert_serves_and_saves(self, node):
+        self.assertEqual([node.ask(it, "pw") for it in ["incr old", "save"]], ["2", "OK"], node.log())
+        self.assertEqual((node.user(), node.stop()), (REDIS_USER, 0))
+
+    def test_files_of_other_programs_stay_as_they_are(self):
+        write_redis_volume(self.data, "--appendonly", "yes", user=0)
+        names = ["notes", "other.rdb", "postgres/base/1", "second/dump.rdb", "appendonlydir/other.aof.manifest"]
+        names += ["appendonlydir/nested/appendonly.aof", "hoard-data-other/map"]
+        foreign = [it for name in names for it in write_private(self.data / name)]
+        (self.data / "redis-originals-7").symlink_to("postgres")
+        (self.data / "hoard-state").mkdir()
+        (self.data / "hoard-state/redis-files-1").symlink_to("../other.rdb")
+        (self.data / "hoard-state/redis-files-2").hardlink_to(self.data / "notes")
+        before = permissions(foreign)
+        self.assert_serves_and_saves(self.start("--requirepass pw --appendonly yes"))
+        self.assertEqual(permissions(foreign), before)
+
+    def test_a_link_in_place_of_a_file_of_redis_changes_no_file(self):
+        for link in [lambda it: it.symlink_to("notes"), lambda it: it.hardlink_to(self.data / "notes")]:
+            self.setUp()
+            before = permissions(write_private(self.data / "notes")[-1:])
+            link(self.data / "dump.rdb")
+            node = self.launch("--requirepass pw")
+            self.assertEqual((node.wait(), permissions(before)), (1, before))
+            self.assertRegex(node.log(), "cannot read /data/dump.rdb.*Permission denied")
+
+    def test_files_with_other_names_are_found_and_folders_keep_their_owner(self):
+        names = ["--dbfilename", "my keys", "--appenddirname", "logs", "--appendfilename", "a[1]"]
+        for command in [f"--dir /data/a/b {shlex.join(names)} --requirepass pw", "redis.conf --appendonly yes"]:
+            self.setUp()
+            write_private(self.data / "redis.conf", "requirepass pw\r\n  DIR a/b\r\ninclude ../*.inc")
+            lines = ['dbfilename "my keys"', "appenddirname 'logs'", "appendfilename a[1]", "logfile log"]
+            write_private(self.data / "a/names.inc", "\n".join([*lines, "aclfile /data/users"]))
+            write_private(self.data / "users", "user default on >pw ~* +@all\n")
+            write_redis_volume(self.data / "a/b", *names, "--appendonly", "yes", "--logfile", "log", user=OTHER_USER)
+            before = permissions(write_private(self.data / "a/b/dump.rdb"))
+            self.assert_serves_and_saves(self.start(command))
+            self.assertEqual(permissions(before), before)
+            self.assertEqual({(self.data / it).stat().st_uid for it in ["", "a", "a/b", "redis.conf"]}, {OTHER_USER})
+
+    def test_folders_of_a_node_that_was_root_are_taken_over(self):
+        for flags, variables in [("--data-dir=own/keys", {}), ("--state-dir /data", {"HOARD_DATA_DIR": "/data"})]:
+            self.setUp()
+            node = self.start(f"--requirepass pw {flags}", environment=variables | {"SKIP_DROP_PRIVS": "1"})
+            self.assertEqual((node.ask("set old 1", "pw"), node.stop()), ("OK", 0))
+            before = permissions(write_private(self.data / "postgres/map") + write_private(self.data / "app.toml"))
+            self.assert_serves_and_saves(self.start(f"--requirepass pw {flags}", environment=variables))
+            self.assertEqual(permissions(before), before)
+            self.assertEqual([it for it in self.data.rglob("*") if it.is_file() and it.stat().st_uid == 0], [])
+
+    def test_two_variables_keep_all_owners(self):
+        for name, user in {"SKIP_FIX_PERMS": REDIS_USER, "SKIP_DROP_PRIVS": 0}.items():
+            self.setUp()
+            write_redis_volume(self.data, user=OTHER_USER)
+            self.data.chmod(0o777)
+            (self.data / "dump.rdb").chmod(0o644)
+            before = permissions([self.data, self.data / "dump.rdb"])
+            node = self.start("--requirepass pw --save ''", environment={name: "1"})
+            self.assertEqual((node.user(), node.ask("get old", "pw"), permissions(before)), (user, "1", before))
+
+    def test_a_private_configuration_is_read_and_not_changed(self):
+        before = permissions(write_private(self.volumes / "conf/redis.conf", "requirepass pw\n"))
+        for command, is_read_only in [("/conf/redis.conf", False), ("redis-server --config /conf/redis.conf", True)]:
+            node = self.start(command, volumes=[bind("conf", "/conf", read_only=is_read_only)])
+            self.assertEqual((node.user(), node.ask("set k 1", "pw"), permissions(before)), (REDIS_USER, "OK", before))
+
+    def test_a_read_only_volume_is_served(self):
+        write_redis_volume(self.data, user=0)
+        (self.data / "dump.rdb").chmod(0o644)
+        write_private(self.data / "redis.conf", "requirepass pw\nsave ''\n")
+        node = self.start("redis.conf", volumes=[bind("data", "/data", read_only=True)])
+        self.assertEqual(node.ask("get old", "pw"), "1")
+
+    def test_only_the_node_can_read_new_files(self):
+        for command in ["--requirepass pw", "sh -c 'redis-server --requirepass pw'", "node --dir /data --requirepass pw"]:
+            self.setUp()
+            node = self.start(command, volumes=[bind("data", "/data", type="volume")])
+            self.assertEqual(node.ask("save", "pw"), "OK")
+            node.ask("bgrewriteaof", "pw")
+            wait_until((self.data / "appendonlydir/appendonly.aof.manifest").exists, node.log)
+            node.stop()
+            self.assertEqual([it for it in self.data.rglob("*") if it.stat().st_mode & 0o077], [])
+
+
+class Build(unittest.TestCase):
+    def test_the_unprivileged_target_differs_only_by_its_user(self):
+        self.assertEqual((IMAGE["User"], read_image("unprivileged")), ("", IMAGE | {"User": "10001:10001"}))
+
+    def test_a_checkout_on_windows_has_the_committed_bytes(self):
+        with tempfile.TemporaryDirectory() as folder:
+            names = run("git", "ls-files", "scripts", "packaging", "tests/recorded", cwd=ROOT).stdout.splitlines()
+            run("git", "-c", "core.autocrlf=true", "checkout-index", f"--prefix={folder}/", *names, cwd=ROOT)
+            found = run("git", "hash-object", "--no-filters", *names, cwd=folder).stdout.split()
+        committed = run("git", "rev-parse", *(f":{it}" for it in names), cwd=ROOT).stdout.split()
+        self.assertEqual([name for name, a, b in zip(names, found, committed, strict=True) if a != b], [])
+
 
 class AsHoard(Case):
+    def test_a_variable_that_selects_the_command_causes_a_warning(self):
+        for name, value in {"HOARD_REQUIREPASS": "hidden", "HOARD_PROTECTED_MODE": "no"}.items():
+            log = self.start("", environment={name: value}).log()
+            self.assertRegex(log, f"warning: {name} selects.*redis-server")
+            self.assertNotIn("hidden", log)
+            self.assertNotIn(f"{name} selects", self.start("node", environment={name: value}).log())
+
     def test_subcommands_and_variables_keep_mode_user_and_folders(self):
         folder = "var/lib/hoard/data"
         for command, variables in [
@@ -149,7 +301,7 @@ class AsHoard(Case):
 class Compose(Case):
     def setUp(self):
         super().setUp()
-        self.services = read_services(Path(__file__).parents[2] / "compose.yaml")
+        self.services = read_services(ROOT / "compose.yaml")
 
     def create_secrets(self):
         job = self.launch_service(self.services["secrets"])
@@ -168,6 +320,31 @@ class Compose(Case):
         first = self.create_secrets()
         self.setUp()
         self.assertEqual(len({*first, *self.create_secrets()}), 4)
+
+    def test_the_unprivileged_image_creates_the_secrets(self):
+        self.services["secrets"].setdefault("user", "10001:10001")
+        self.create_secrets()
+
+    def test_a_node_is_healthy_while_it_serves(self):
+        password, _ = self.create_secrets()
+        first, second, third = self.up([new_address() for _ in range(3)])
+        self.assertEqual(first.execute("hoard", "ready", "--wait", "1m").returncode, 0)
+        third.stop(signal.SIGKILL)
+        wait_until(lambda: first.ask("set k 1", password) == "OK", first.log)
+        wait_until(lambda: first.execute("hoard", "ready").returncode == 1, first.log)
+        wait_until(lambda: first.is_healthy() and first.execute("hoard", "ready").returncode == 1, first.log)
+        second.stop(signal.SIGKILL)
+        wait_until(lambda: not first.is_healthy(), first.log)
+
+    def test_the_commands_of_the_manual_have_the_password(self):
+        page = (ROOT / "docs/operate/docker.md").read_text()
+        commands = re.findall(r"^docker compose exec (?:-e (\S+) )?n1 (hoard .*)", page, re.MULTILINE)
+        self.assertIn("hoard shard 1", [command for _, command in commands])
+        password, _ = self.create_secrets()
+        node, *_ = self.up([new_address() for _ in range(3)])
+        for variable, command in commands:
+            result = node.execute("sh", "-c", f"REDISCLI_AUTH={password}; {variable} {command}")
+            self.assertEqual(result.returncode, 0, result.stdout)
 
     def test_keys_survive_a_stop_and_kills_with_new_and_exchanged_addresses(self):
         password, _ = self.create_secrets()

@@ -336,6 +336,15 @@ class ChartTest(unittest.TestCase):
             self.assertNotIn(10001, fields(objects).values())
         self.assertIn("without useGlobal=true", notes("--set=global.storageClass=fast"))
 
+    def test_values_without_a_user_name_the_unprivileged_image(self) -> None:
+        for values, is_expected in {
+            "podSecurityContext.runAsUser=null": True,
+            "podSecurityContext=null": True,
+            "podSecurityContext.runAsUser=1000": False,
+            "podSecurityContext.runAsUser=null,openShift=true": False,
+        }.items():
+            self.assertEqual("--target unprivileged" in notes(f"--set={values}"), is_expected, values)
+
     def test_only_continue_sets_lost_majority(self) -> None:
         for value, expected in {"continue": "continue", "wait": None, "null": None}.items():
             variables = self.node_environment(render(f"--set=cluster.lostMajority={value}"))
