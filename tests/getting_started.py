@@ -1,10 +1,12 @@
 """Runs the commands of README.md and docs/getting-started.md, and compares their output with the pages.
 
 Only ports, the folder of the cluster and the path of the example differ. The line `…` stands for any lines.
+A comment after `print` begins with its output. Also restarts the node of the first command of docs/choosing.md.
 HOARD_BIN is the path of hoard.
 """
 
 import argparse
+import os
 import re
 import shlex
 import subprocess
@@ -32,9 +34,12 @@ def steps(page: str) -> list[tuple[str, str]]:
     return re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", "".join(blocks(page, "console")), re.MULTILINE)
 
 
+def move_ports(text: str, port: int) -> str:
+    return re.sub(r"\b[789]00\d\b", lambda it: str(int(it[0]) - 7001 + port), text)
+
+
 def adapt(command: str, port: int, folder: str, example: str) -> list[str]:
-    command = re.sub(r"\b[789]00\d\b", lambda it: str(int(it[0]) - 7001 + port), command)
-    words = shlex.split(command.replace(CARGO_RUN, shlex.quote(example)), comments=True)
+    words = shlex.split(move_ports(command, port).replace(CARGO_RUN, shlex.quote(example)), comments=True)
     if words[0] == "scripts/cluster":
         return [*words, "--dir", folder, *(["--port", str(port)] if words[1] == "up" else [])]
     if words[0] == "redis-cli":
@@ -60,6 +65,30 @@ def main() -> None:
         sys.exit(f"the program of the page differs from {EXAMPLE}")
     for page in (README, PAGE):
         follow(page, args.port, args.example)
+    restart_recipe(args.port)
+
+
+def restart_recipe(port: int) -> None:
+    recipe = blocks((ROOT / "docs/choosing.md").read_text(encoding="utf-8"), "sh")[0]
+    hoard = os.path.abspath(os.environ["HOARD_BIN"])
+    words = [hoard, *shlex.split(recipe.replace("\\\n", ""))[1:], f"--any-key=127.0.0.1:{port}", "--state-dir=state"]
+    with tempfile.TemporaryDirectory() as folder:
+        for count in ("1", "2"):
+            with subprocess.Popen(words, cwd=folder) as node:
+                try:
+                    run([hoard, "ready", "--wait=1m", f"--http={port + 2000}"])
+                    found = [run(["redis-cli", "-p", str(port), "-n", it, "incr", "k"]) for it in ("0", "1")]
+                    # The cluster port serves the sharded database.
+                    found.append(run(["redis-cli", "-p", str(port + 1000), "get", "k"]))
+                finally:
+                    node.kill()
+            if found != [f"{count}\n"] * 3:
+                sys.exit(f"start {count} of the recipe has the counters {found}")
+
+
+def compare(expected: str, output: str) -> None:
+    if not re.fullmatch(re.escape(expected).replace(re.escape("…\n"), "(?:.*\n)*"), output):
+        sys.exit(f"the page has:\n{expected}the output is:\n{output}")
 
 
 def follow(page: str, port: int, example: str) -> None:
@@ -69,9 +98,12 @@ def follow(page: str, port: int, example: str) -> None:
         try:
             for command, expected in steps(page):
                 print(f"$ {command}", flush=True)
-                output = run(adapt(command, port, folder, example))
-                if not re.fullmatch(re.escape(expected).replace(re.escape("…\n"), "(?:.*\n)*"), output):
-                    sys.exit(f"the page has:\n{expected}the output is:\n{output}")
+                compare(expected, run(adapt(command, port, folder, example)))
+            for program in blocks(page, "python"):
+                # During a change of leaders, a cache may call its loader instead of waiting.
+                run([os.environ["HOARD_BIN"], "ready", "--wait=1m", f"--http={port + 2000}"])
+                lines = re.findall(r"^print.*# ([^,\n]*)", program, re.MULTILINE)
+                compare("\n".join([*lines, ""]), run([sys.executable, "-c", move_ports(program, port)]))
         finally:
             run(["scripts/cluster", "down", "--dir", folder])
 

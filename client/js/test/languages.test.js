@@ -69,7 +69,7 @@ cache = scatterhoard.Cache("${node.url}", "${cache.name}", timeout=90)
 value = cache.get("js")
 assert type(value["id"]) is int and value["times"][2] == datetime.datetime.fromtimestamp(1.5, datetime.UTC)
 cache.set(("py", 1), value | {"enum": http.HTTPMethod.GET}, soft_ttl=500, tags=["b", "a"])`;
-  const python = process.env.HOARD_TEST_PYTHON ?? `${ROOT}/target/js/venv/bin/python`;
+  const python = process.env.HOARD_TEST_PYTHON ?? `${ROOT}/target/python-client/venv/bin/python`;
   await run(python, ["-B", "-c", program], { env: { PYTHONPATH: `${ROOT}/client/python/src` } });
   assert.deepEqual(await cache.getOrLoad(["py", 1], never), {
     ...common,
