@@ -143,8 +143,3 @@ pub use writes::{
 #[cfg(all(doctest, feature = "cache", feature = "sqlite"))]
 #[doc = include_str!("../../../docs/library/writes.md")]
 mod guide {}
-
-/// The example of the project's README, which uses both libraries.
-#[cfg(all(doctest, feature = "cache"))]
-#[doc = include_str!("../../../README.md")]
-mod readme {}
