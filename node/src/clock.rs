@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -38,6 +39,32 @@ impl WallClock for SystemClock {
     }
 }
 
+/// The last reply of a clock to `TIME`, and the instant at which it was first given.
+///
+/// Programs use the microseconds as unique, ordered names. So replies increase even while a correction holds the clock
+/// back. They never run faster than real time, or frequent calls would take them ahead of deadlines and IDs.
+#[derive(Debug, Default)]
+struct ReportedTime(Mutex<Option<(Instant, Duration)>>);
+
+impl ReportedTime {
+    const STEP: Duration = Duration::from_micros(1);
+
+    /// A clock that is set back by more was wrong, and the replies follow it.
+    const LEAD_MAX: Duration = Duration::from_secs(1);
+
+    /// The reply at `now`, when the clock shows this time since the Unix epoch.
+    fn next(&self, now: Instant, clock: Duration) -> Duration {
+        let mut last = self.0.lock();
+        let time = match last.filter(|&(_, time)| time.saturating_sub(clock) <= Self::LEAD_MAX) {
+            Some((at, time)) if now >= at + Self::STEP => clock.max(time + Self::STEP),
+            Some((_, time)) if clock <= time => return time,
+            Some(_) | None => clock,
+        };
+        *last = Some((now, time));
+        time
+    }
+}
+
 /// Cluster time: the median of the members' clocks at the last synchronization, continued with monotonic
 /// time. So a clock that jumps or is wrong can neither expire keys early nor keep them forever, whichever
 /// node leads. Only a single member follows its clock, and only forward.
@@ -53,6 +80,7 @@ pub(crate) struct SyncedClock {
     /// A cluster time, and the instant at which that millisecond began.
     sync: ArcSwapOption<(Instant, UnixMillis)>,
     synced: CancellationToken,
+    reported: ReportedTime,
 }
 
 /// Clock reading of a member: its own clock, and the cluster time if it is synchronized.
@@ -64,7 +92,12 @@ pub(crate) struct ClockReading {
 
 impl SyncedClock {
     pub(crate) fn new(own: Arc<dyn WallClock>) -> Self {
-        Self { own, sync: ArcSwapOption::empty(), synced: CancellationToken::new() }
+        Self {
+            own,
+            sync: ArcSwapOption::empty(),
+            synced: CancellationToken::new(),
+            reported: ReportedTime::default(),
+        }
     }
 
     /// This node's own clock, right or wrong, and the cluster time if it is synchronized.
@@ -167,6 +200,16 @@ impl SyncedClock {
         (start + Duration::from_millis(since_ms), time.plus(since_ms))
     }
 
+    /// The time since the Unix epoch, for `TIME`.
+    pub(crate) fn report(&self) -> Duration {
+        let now = Instant::now();
+        let (time, since) = match self.sync.load().as_deref() {
+            Some(&(start, time)) => (time, now.saturating_duration_since(start)),
+            None => self.own.now_with_fraction(),
+        };
+        self.reported.next(now, Duration::from_millis(time.millis()) + since)
+    }
+
     fn set_cluster_time(&self, now: Instant, time: UnixMillis) {
         self.sync.store(Some(Arc::new((now, time))));
         self.synced.cancel();
@@ -215,11 +258,17 @@ pub(crate) struct PartitionClock {
     at_origin: AtomicI64,
     /// The latest returned time, and the flag [`HELD`].
     latest: AtomicU64,
+    reported: ReportedTime,
 }
 
 impl PartitionClock {
     pub(crate) fn new(now: Instant, start: UnixMillis) -> Self {
-        let clock = Self { origin: now, at_origin: AtomicI64::new(0), latest: AtomicU64::new(0) };
+        let clock = Self {
+            origin: now,
+            at_origin: AtomicI64::new(0),
+            latest: AtomicU64::new(0),
+            reported: ReportedTime::default(),
+        };
         clock.start(now, start);
         clock
     }
@@ -277,13 +326,26 @@ impl PartitionClock {
 
     /// The time at `now`, even while the clock is held.
     pub(crate) fn running_at(&self, now: Instant) -> UnixMillis {
-        let micros = self.at_origin.load(Ordering::Relaxed).saturating_add(self.elapsed_usec(now));
         let latest = self.latest.load(Ordering::SeqCst) & !HELD;
-        UnixMillis::new(u64::try_from(micros / 1000).unwrap_or(0).max(latest))
+        UnixMillis::new((self.usec_at(now) / 1000).max(latest))
+    }
+
+    /// As [`Self::running_at`], with microseconds: the time since the Unix epoch, for `TIME`.
+    pub(crate) fn report(&self, now: Instant) -> Duration {
+        let running = Duration::from_millis(self.running_at(now).millis());
+        self.reported.next(now, running.max(Duration::from_micros(self.usec_at(now))))
+    }
+
+    /// The time at `now`. A correction sets it back.
+    fn usec_at(&self, now: Instant) -> u64 {
+        let micros = self.at_origin.load(Ordering::Relaxed).saturating_add(self.elapsed_usec(now));
+        u64::try_from(micros).unwrap_or(0)
     }
 
     fn set(&self, now: Instant, time: UnixMillis) {
-        let micros = signed(time).saturating_mul(1000);
+        // The millisecond may have begun before this clock was created.
+        let early_usec = self.origin.saturating_duration_since(now).as_micros() as i64;
+        let micros = signed(time).saturating_mul(1000).saturating_add(early_usec);
         self.at_origin.store(micros.saturating_sub(self.elapsed_usec(now)), Ordering::SeqCst);
     }
 
@@ -320,6 +382,36 @@ mod tests {
             let later = now + Duration::from_micros(500);
             let expected = UnixMillis::new(1000 + (2700 * u64::from(step) + 500) / 1000);
             assert_eq!((clock.time_at(later), partition.at(later)), (expected, expected));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_partition_reports_the_microseconds_of_its_node() {
+        let (_, clock) = clocks(1000);
+        clock.use_own_clock(Instant::now() - Duration::from_micros(2345));
+        let partition = PartitionClock::new(Instant::now(), clock.now());
+        let (tick, time) = clock.last_tick(Instant::now());
+        partition.start(tick, time);
+        assert_eq!(clock.report().as_micros(), 1_002_345);
+        assert_eq!(partition.report(Instant::now()).as_micros(), 1_002_345);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reported_times_increase_during_a_correction_but_not_faster_than_real_time() {
+        let t0 = Instant::now();
+        let clock = PartitionClock::new(t0, UnixMillis::new(5250));
+        let after = |usec| clock.report(t0 + Duration::from_micros(usec)).as_micros() - 5_250_000;
+        assert_eq!([7, 7, 998].map(after), [7, 7, 998]);
+        clock.correct(t0, UnixMillis::new(5000));
+        assert_eq!([1000, 1000, 1001, 9000, 20_000].map(after), [999, 999, 1000, 1001, 4000]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reported_times_follow_only_a_large_step_back() {
+        let (own, clock) = clocks(0);
+        for (own_ms, reported_ms) in [(9000, 9000), (8990, 9000), (2000, 2000)] {
+            own.0.store(own_ms, Ordering::SeqCst);
+            assert_eq!(clock.report().as_millis(), reported_ms);
         }
     }
 

@@ -382,7 +382,7 @@ pub(crate) async fn open_partition(
         store: Arc::clone(&store),
         clock,
         skew_ms_max: map.settings.clock_skew_ms_max.into(),
-        wall: core.shared.wall.clone(),
+        wall: Arc::clone(&core.shared.wall),
         stats: Arc::clone(&core.shared.stats),
         sweeper: Arc::clone(&core.sweeper),
         partition: id,

@@ -17,7 +17,7 @@ use scatterhoard_store::{
 };
 use tokio::time::Instant;
 
-use crate::clock::{PartitionClock, WallClock};
+use crate::clock::{PartitionClock, SyncedClock, WallClock};
 use crate::partition::listener::{AppliedEntry, ReplicaListener};
 use crate::partition::long_work::{LongWrites, off_loop, pause_between_slices};
 use crate::partition::memory::ReplicaMemory;
@@ -31,7 +31,7 @@ use crate::stats::Stats;
 pub(crate) struct PartitionStateMachine {
     pub(crate) store: Arc<Mutex<Store>>,
     pub(crate) clock: Arc<PartitionClock>,
-    pub(crate) wall: Arc<dyn WallClock>,
+    pub(crate) wall: Arc<SyncedClock>,
     /// Maximum difference between members' clocks, in milliseconds.
     pub(crate) skew_ms_max: u64,
     pub(crate) stats: Arc<Stats>,
@@ -181,10 +181,12 @@ impl StateMachine for PartitionStateMachine {
     fn on_leadership_gained(&self, term: u64) {
         // The previous leader's clock may have been ahead. It may have reported keys as expired without a log
         // entry; these keys must not reappear.
-        let (now, mut store) = (self.wall.now(), self.store.lock());
+        let (tick, _) = self.wall.last_tick(Instant::now());
+        let now = self.wall.time_at(tick);
+        let mut store = self.store.lock();
         let now_max = now.plus(self.skew_ms_max);
         let start = if store.may_expire_by(now_max) { now_max } else { now };
-        self.clock.start(Instant::now(), start.max(store.stamp()));
+        self.clock.start(tick, start.max(store.stamp()));
         // The ceiling of the last start counts until the tokens have passed it.
         let ceiling = self.cluster_map.newest().map_or(0, |map| map.persistence.time_ms_min);
         let ceiling = UnixMillis::new(ceiling);
@@ -248,6 +250,10 @@ impl StateMachine for PartitionStateMachine {
 
     fn breaks_snapshots(&self, payload: &[u8]) -> bool {
         LogEntry::parse(payload).is_ok_and(|it| it.has_derivation())
+    }
+
+    fn is_making_room(&self) -> bool {
+        self.memory.is_making_room()
     }
 
     fn pressure(&self) -> MemoryPressure {
