@@ -115,6 +115,10 @@ impl Partition {
     fn execute(&mut self, command: Command<'_>) {
         match command {
             Command::Read(read) => self.read(read),
+            // Leaders log either form, depending on the cluster version.
+            Command::Write(write) if self.log.len().is_multiple_of(2) => {
+                self.write(write.with_sized_blocks());
+            }
             Command::Write(write) => self.write(write),
             Command::Lease(load) => self.lease(load),
             Command::Keyspace(span) => self.keyspace(&span),

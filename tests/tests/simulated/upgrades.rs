@@ -68,6 +68,22 @@ fn the_automatic_upgrade_counts_from_the_last_old_member() {
 }
 
 #[test]
+fn blocks_of_streams_end_by_size_from_version_5_on() {
+    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::new(4)).build(6);
+    let add = format!("XADD s MAXLEN ~ 2 * f {}\n", "v".repeat(3000)).repeat(5);
+    let script = "EVAL return(redis.call('XTRIM','s','MAXLEN','~',1)) 1 s";
+    let check = |cluster: &mut Cluster, expected| {
+        cluster.send_once(1, add.trim_end());
+        assert_eq!(cluster.send_once(2, &format!("XLEN s\n{script}")), expected);
+        cluster.wait_converged();
+    };
+    check(&mut cluster, "5\n0");
+    (1..=3).for_each(|node| replace(&mut cluster, node, ClusterVersion::new(5), None));
+    assert!(upgrade(&mut cluster, 1));
+    check(&mut cluster, "2\n1");
+}
+
+#[test]
 fn any_one_member_can_make_the_upgrade_wait_for_an_operator() {
     for manual in 1..=3 {
         let mut cluster = old_cluster(3, 3);

@@ -112,6 +112,7 @@ fn keeps_elements(write: &Write<'_>) -> bool {
             | CollectionWrite::Stream {
                 op: StreamWrite::Add { .. }
                     | StreamWrite::AddWithReferences { .. }
+                    | StreamWrite::AddSized { .. }
                     | StreamWrite::Group { op: GroupWrite::Acknowledge { .. }, .. }
             }
     )

@@ -3,6 +3,7 @@
 //! A stream is one tree of sorted records, which [`layout`] defines. Unlike other collections, it continues to exist
 //! without entries.
 
+mod blocks;
 mod claim;
 mod delivery;
 mod entries;
@@ -17,9 +18,10 @@ mod references;
 mod replies;
 pub(crate) mod stored;
 
+use self::blocks::BlockEnd;
 use self::id::StreamId;
 use self::layout::{Key, Stream};
-use self::op::{StreamRead, StreamWrite};
+use self::op::{References, StreamRead, StreamWrite, Trim};
 use self::replies::ReadBudget;
 use crate::collection::Collection;
 use crate::collection::editor::Editor;
@@ -37,6 +39,7 @@ pub(crate) fn write(editor: &mut Editor<'_>, key: &[u8], op: &StreamWrite<'_>) -
     match *op {
         StreamWrite::Add { only_if_exists: true, .. }
         | StreamWrite::AddWithReferences { only_if_exists: true, .. }
+        | StreamWrite::AddSized { only_if_exists: true, .. }
             if !editor.stream().exists() =>
         {
             Ok(Reply::Nil)
@@ -44,22 +47,30 @@ pub(crate) fn write(editor: &mut Editor<'_>, key: &[u8], op: &StreamWrite<'_>) -
         StreamWrite::Add { id, ref fields, trim, .. } => {
             let reply = entries::add(editor, id, fields)?;
             if let Some(trim) = trim {
-                entries::trim(editor, trim);
+                entries::trim(editor, trim, BlockEnd::Count);
             }
             Ok(reply)
         }
         StreamWrite::AddWithReferences { id, ref fields, trim, references, .. } => {
             let reply = entries::add(editor, id, fields)?;
-            references::trim(editor, trim, references);
+            references::trim(editor, trim, references, BlockEnd::Count);
             Ok(reply)
         }
         StreamWrite::Delete { ref ids } => entries::delete(editor, ids).map(integer),
         StreamWrite::DeleteWithReferences { group, ref ids, references } => {
             references::delete(editor, group, ids, references)
         }
-        StreamWrite::Trim { trim } => Ok(integer(entries::trim(editor, trim))),
+        StreamWrite::Trim { trim } => Ok(integer(entries::trim(editor, trim, BlockEnd::Count))),
         StreamWrite::TrimWithReferences { trim, references } => {
-            Ok(integer(references::trim(editor, trim, references)))
+            Ok(integer(references::trim(editor, trim, references, BlockEnd::Count)))
+        }
+        StreamWrite::AddSized { id, ref fields, trim, references, .. } => {
+            let reply = entries::add(editor, id, fields)?;
+            trim_sized(editor, trim, references, BlockEnd::SizeAfterAdd);
+            Ok(reply)
+        }
+        StreamWrite::TrimSized { trim, references } => {
+            Ok(integer(trim_sized(editor, trim, references, BlockEnd::Size)))
         }
         StreamWrite::SetId { id, entries_added, max_deleted } => {
             editor.count_as_bookkeeping();
@@ -69,6 +80,13 @@ pub(crate) fn write(editor: &mut Editor<'_>, key: &[u8], op: &StreamWrite<'_>) -
             editor.count_as_bookkeeping();
             groups::write(editor, key, group, op)
         }
+    }
+}
+
+fn trim_sized(editor: &mut Editor<'_>, trim: Trim, references: References, end: BlockEnd) -> usize {
+    match references {
+        References::Keep => entries::trim(editor, trim, end),
+        References::Delete | References::Respect => references::trim(editor, trim, references, end),
     }
 }
 

@@ -28,3 +28,4 @@ mod snapshots;
 mod sort;
 mod sweeps;
 mod time;
+mod trimming;

@@ -5,6 +5,7 @@
 //! | a command | a read, or an entry with the step of a write |
 //! | `checked COMMAND` | a write to a range of names, as a leader logs it from cluster version 2 on |
 //! | `budgeted COMMAND` | a request to a bucket of 4,000 bytes, as a leader logs it from cluster version 5 on |
+//! | `sized COMMAND` | a write that trims a stream, as a leader logs it from cluster version 5 on |
 //! | `derived COMMAND` | the result of a write replaces its destination in another slot, in an entry of version 2 |
 //! | `repeat COUNT INPUT` | one entry with these steps many times; `####` in them becomes `0000`, `0001`, … |
 //! | `entry DESCRIPTION` | the recorded entry, for steps that no single command produces |
@@ -121,7 +122,8 @@ impl Replicas {
     fn execute(&mut self, block: &mut Block, words: &[&str], count: u64) {
         let (is_checked, is_derived) = (words[0] == "checked", words[0] == "derived");
         let is_budgeted = words[0] == "budgeted";
-        let words = &words[usize::from(is_checked || is_derived || is_budgeted)..];
+        let is_sized = words[0] == "sized";
+        let words = &words[usize::from(is_checked || is_derived || is_budgeted || is_sized)..];
         let arguments: Vec<_> = words.iter().map(|word| argument(word)).collect();
         let entry = match words {
             ["entry", ..] => block.bytes("entry"),
@@ -136,6 +138,7 @@ impl Replicas {
                     {
                         Write::UpdatePendingV5 { bucket, request, bytes_max: 4000 }
                     }
+                    Ok(Command::Write(write)) if is_sized => write.with_sized_blocks(),
                     Ok(Command::Write(write)) => write.with_nonce(|| self.index),
                     Ok(Command::Lease(lease)) => lease.write(TOKEN).expect("it takes a lease"),
                     Ok(Command::Read(_)) => {

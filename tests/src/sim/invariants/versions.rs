@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use scatterhoard_replication::failpoints::{Payload, TraceEvent};
 use scatterhoard_ring::{ClusterVersion, Epoch, Feature, GroupId};
-use scatterhoard_store::{EntryVersion, LogEntry};
+use scatterhoard_store::{EntryVersion, LogEntry, LoggedStep};
 
 use super::{Invariant, ProcessId};
 
@@ -37,9 +37,17 @@ impl Invariant for Versions {
     fn on_event(&mut self, process: ProcessId, event: &TraceEvent<'_>) -> Result<(), String> {
         if let TraceEvent::Applied { group, payload: Payload::Normal(entry), .. } = event
             && group.group != GroupId::Controller
-            && LogEntry::parse(entry).is_ok_and(|it| it.version() == EntryVersion::V2)
+            && self.check_supported(process, ClusterVersion::LATEST).is_err()
+            && let Ok(entry) = LogEntry::parse(entry)
         {
-            return self.check_supported(process, Feature::LongCommands.version());
+            let of_steps = entry.steps().filter_map(|step| match step {
+                Ok(LoggedStep::Write(step)) => step.write.feature(),
+                Ok(_) | Err(_) => None,
+            });
+            let of_entry = (entry.version() == EntryVersion::V2).then_some(Feature::LongCommands);
+            return of_steps
+                .chain(of_entry)
+                .try_for_each(|it| self.check_supported(process, it.version()));
         }
         let (TraceEvent::MapChanged { cluster_map: map }
         | TraceEvent::MapAdopted { cluster_map: map }) = event

@@ -117,6 +117,7 @@ fn commands(rng: &mut StdRng, load: Load, round: u32) -> Vec<Vec<String>> {
             (0..50).map(key).collect()
         }
     };
+    commands.push(trim_command(round));
     let set = |key| set_command(format!("fill-{key}"), "v".repeat(60), ttl);
     let count = FILL_COUNT * round;
     match load.policy {
@@ -125,6 +126,16 @@ fn commands(rng: &mut StdRng, load: Load, round: u32) -> Vec<Vec<String>> {
         Some(_) => commands.extend((0..50).map(|_| set(rng.random_range(0..KEYS_COUNT)))),
     }
     commands
+}
+
+/// A write to a capped stream with entries of many sizes, which all replicas must trim alike.
+fn trim_command(round: u32) -> Vec<String> {
+    let value = "v".repeat(1 << (round % 13));
+    let line = match round % 30 {
+        29 => "XTRIM capped MAXLEN ~ 5 LIMIT 12".to_owned(),
+        _ => format!("XADD capped MAXLEN ~ 10 * f{} {value}", round % 3),
+    };
+    line.split(' ').map(str::to_owned).collect()
 }
 
 fn set_command(key: String, value: String, ttl_ms: Option<u32>) -> Vec<String> {

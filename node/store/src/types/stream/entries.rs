@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use super::blocks::{BlockEnd, Blocks};
 use super::fields::Fields;
 use super::id::StreamId;
 use super::layout::{Entry, Header, Key, Stream};
@@ -64,7 +65,7 @@ pub(super) fn record_deletion(editor: &mut Editor<'_>, id: StreamId) {
 }
 
 /// Returns the number of removed entries.
-pub(super) fn trim(editor: &mut Editor<'_>, trim: Trim) -> usize {
+pub(super) fn trim(editor: &mut Editor<'_>, trim: Trim, block_end: BlockEnd) -> usize {
     let stream = editor.stream();
     let all = stream.all(Key::entries());
     let kept_count = match trim.threshold {
@@ -75,9 +76,13 @@ pub(super) fn trim(editor: &mut Editor<'_>, trim: Trim) -> usize {
     if trim.approximate_limit.is_some() {
         // Redis removes whole nodes. Without `XDEL`, a node ends with every block of added entries, and with the last one.
         count = count.min(trim.count_max());
-        if count < all.len() {
+        if count < all.len() && block_end == BlockEnd::Count {
             let end = stream.header().entries_added.wrapping_sub((all.len() - count) as u64);
             count = count.saturating_sub(limit(end % trim.block_entries_count.max(1)));
+        } else if (1..all.len()).contains(&count) {
+            let mut blocks = Blocks::new(stream, all.len(), trim, block_end);
+            count = blocks.round_down(stream, all.clone(), count);
+            editor.count_examined(blocks.measured_count);
         }
     }
     if count > 0 {

@@ -36,6 +36,12 @@ logged! {
         DeleteWithReferences { group: Option<&'a [u8]>, ids: Vec<StreamId>, references: References } = 6,
         /// `XTRIM` with `DELREF` or `ACKED`.
         TrimWithReferences { trim: Trim, references: References } = 7,
+        /// `XADD` that trims in blocks which also end by size. See [`Write::with_sized_blocks`].
+        AddSized {
+            id: NewStreamId, fields: Vec<&'a [u8]>, trim: Trim, references: References, only_if_exists: bool,
+        } = 8,
+        /// The same for `XTRIM`.
+        TrimSized { trim: Trim, references: References } = 9,
     }
 }
 
@@ -69,6 +75,16 @@ impl<'a> StreamWrite<'a> {
                 changed: UnlessEmpty, events: Own, cost: Short, version: First,
             },
             Self::Group { op, .. } => op.describe(key),
+            Self::AddSized { trim, references, .. } => write_description! {
+                keys: One(key), value: Edited, memory: Needed, changed: UnlessEmpty, events: Own,
+                cost: if *references == References::Keep { Short } else { TrimmedEntries(trim, *references) },
+                version: Needs(Feature::SizedBlocks),
+            },
+            Self::TrimSized { trim, references } => write_description! {
+                keys: One(key), value: Edited, memory: NotNeeded, changed: UnlessEmpty, events: Own,
+                cost: if *references == References::Keep { Short } else { TrimmedEntries(trim, *references) },
+                version: Needs(Feature::SizedBlocks),
+            },
             Self::AddWithReferences { trim, references, .. } => write_description! {
                 keys: One(key), value: Edited, memory: Needed,
                 changed: UnlessEmpty, events: Own, cost: TrimmedEntries(trim, *references),
@@ -285,7 +301,49 @@ impl Trim {
 }
 
 impl Write<'_> {
-    /// The same write with this size of blocks, if it trims a stream. 0 and larger sizes stand for the maximum.
+    /// Returns true for a parsed write whose effect depends on the blocks of a stream.
+    #[must_use]
+    #[inline]
+    pub fn trims_in_blocks(&self) -> bool {
+        let Self::Collection { op: CollectionWrite::Stream { op }, .. } = self else {
+            return false;
+        };
+        match op {
+            StreamWrite::Trim { trim } | StreamWrite::Add { trim: Some(trim), .. } => {
+                trim.approximate_limit.is_some()
+            }
+            StreamWrite::TrimWithReferences { trim, references }
+            | StreamWrite::AddWithReferences { trim, references, .. } => {
+                trim.approximate_limit.is_some() || *references == References::Respect
+            }
+            _ => false,
+        }
+    }
+
+    /// The same write with blocks that also end by size, if it trims a stream. Leaders log that from cluster version 5 on.
+    #[must_use]
+    pub fn with_sized_blocks(self) -> Self {
+        let Self::Collection { key, op: CollectionWrite::Stream { op } } = self else {
+            return self;
+        };
+        let references = References::Keep;
+        let op = match op {
+            StreamWrite::Add { id, fields, trim: Some(trim), only_if_exists } => {
+                StreamWrite::AddSized { id, fields, trim, references, only_if_exists }
+            }
+            StreamWrite::AddWithReferences { id, fields, trim, references, only_if_exists } => {
+                StreamWrite::AddSized { id, fields, trim, references, only_if_exists }
+            }
+            StreamWrite::Trim { trim } => StreamWrite::TrimSized { trim, references },
+            StreamWrite::TrimWithReferences { trim, references } => {
+                StreamWrite::TrimSized { trim, references }
+            }
+            other => other,
+        };
+        Self::Collection { key, op: CollectionWrite::Stream { op } }
+    }
+
+    /// The same parsed write with this size of blocks, if it trims a stream. 0 and larger sizes stand for the maximum.
     #[must_use]
     pub fn with_trim_block(mut self, entries_count: u64) -> Self {
         if let Self::Collection { op: CollectionWrite::Stream { op }, .. } = &mut self

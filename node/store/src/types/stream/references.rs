@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use super::blocks::{BlockEnd, Blocks};
 use super::entries;
 use super::id::StreamId;
 use super::layout::{Group, Key, Stream};
@@ -119,7 +120,12 @@ pub(super) fn delete(
 ///
 /// It proceeds in blocks, as Redis does: `~` only adds a limit, before which a block must fit as a whole, and the search
 /// for acknowledged entries ends with the first block that is larger than the excess.
-pub(super) fn trim(editor: &mut Editor<'_>, trim: Trim, references: References) -> usize {
+pub(super) fn trim(
+    editor: &mut Editor<'_>,
+    trim: Trim,
+    references: References,
+    block_end: BlockEnd,
+) -> usize {
     let stream = editor.stream();
     let groups = Groups::of(stream, references);
     let Range { mut start, mut end } = stream.all(Key::entries());
@@ -129,11 +135,10 @@ pub(super) fn trim(editor: &mut Editor<'_>, trim: Trim, references: References) 
     };
     let is_candidate =
         |id: &StreamId| *id <= groups.last_removable && first_kept.is_none_or(|first| *id < first);
-    let block_count = trim.block_entries_count.max(1);
-    let earlier_count = stream.header().entries_added.wrapping_sub((end - start) as u64);
-    let (mut next_count, mut removed_count) = (block_count - earlier_count % block_count, 0);
+    let mut blocks = Blocks::new(stream, end - start, trim, block_end);
+    let mut removed_count = 0;
     while start < end && excess > 0 {
-        let block = start..end.min(start.saturating_add(limit(next_count)));
+        let block = start..start + blocks.next(editor.stream(), start..end);
         if removed_count + block.len() > trim.count_max() {
             break;
         }
@@ -150,7 +155,8 @@ pub(super) fn trim(editor: &mut Editor<'_>, trim: Trim, references: References) 
             editor.remove(run[0]..run[0] + run.len());
         }
         let count = positions.len();
-        (start, end, next_count) = (block.end - count, end - count, block_count);
+        start = block.end - count;
+        end -= count;
         (removed_count, excess) = (removed_count + count, excess - count);
         if is_last {
             break;

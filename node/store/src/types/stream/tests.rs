@@ -342,6 +342,7 @@ fn run_every_operation(replica: &mut Replica) {
         of_group(KEY, GroupWrite::Acknowledge { ids: vec![id(3)] }),
         of_group(KEY, GroupWrite::AutoClaim { claim: CLAIM, first, count }),
         of_group(KEY, GroupWrite::DeleteConsumer { consumer: b"d" }),
+        trim(2, Some(u64::MAX)).with_sized_blocks(),
         trim(1, None),
         of_group(KEY, GroupWrite::Destroy),
         of_group(KEY, create()),
