@@ -32,7 +32,7 @@ mod unlogged;
 pub(crate) mod wait_queue;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -53,6 +53,7 @@ use crate::partition::long_work::LongWrites;
 use crate::partition::memory::ReplicaMemory;
 use crate::partition::state_machine::PartitionStateMachine;
 use crate::peer::forward::{Fence, LeaderTerm};
+use crate::rng::Rng;
 use crate::shared::Shared;
 
 /// Maximum number of queued write batches of one partition. A session has at most one in progress per
@@ -280,8 +281,8 @@ pub(crate) struct Partition {
     pub(crate) demands: Demands,
     /// Minimum number of voters. With fewer, writes are rejected as not done. Follows the cluster map.
     replicas_min: AtomicU8,
-    /// Number of writes that have made random choices.
-    nonces_count: AtomicU64,
+    /// Source of the nonces of writes that make random choices.
+    rng: Arc<Rng>,
     /// False if the wait queue is empty. Changes only while that is locked.
     may_have_waiters: AtomicBool,
     moves: key_move::MoveTasks,
@@ -321,7 +322,7 @@ impl Partition {
             over_limit,
             demands: Demands::default(),
             replicas_min: replicas_min.into(),
-            nonces_count: AtomicU64::new(0),
+            rng: Arc::clone(&shared.rng),
             may_have_waiters: AtomicBool::new(false),
             moves: key_move::MoveTasks::default(),
             linked_slots: Arc::default(),

@@ -2,17 +2,17 @@
 //! makes to a write. Only an admitted write reaches the log or the store.
 
 use std::borrow::Cow;
-use std::sync::atomic::Ordering;
 
 use scatterhoard_replication::copy::DiskProblem;
-use scatterhoard_ring::{Feature, Slot};
-use scatterhoard_store::{LoggedStep, Steps, Trim, Write, dump, encode_write};
+use scatterhoard_ring::{ClusterMap, Feature, NodeId, Slot};
+use scatterhoard_store::{LoggedStep, Steps, Write, dump, encode_write};
 
 use super::Partition;
 use super::proposer::ENTRY_BYTES_MAX;
+use crate::shared::Shared;
 
 /// Reason why a write has no effect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Rejection {
     /// A long script blocks the writes of the partition.
     Busy,
@@ -21,9 +21,28 @@ pub(crate) enum Rejection {
     /// Too few disks could take the write.
     Disk(DiskProblem),
     /// Memory is full, and nothing may be evicted.
-    OutOfMemory,
+    OutOfMemory(FullMembers),
     /// Not all members could apply the write.
     NeedsUpgrade(Feature),
+}
+
+/// The sorted names of the members whose memory is full. Empty for the only member, whose error is exactly that of Redis.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FullMembers(pub(crate) Box<[String]>);
+
+impl FullMembers {
+    /// This node alone.
+    pub(crate) fn own(shared: &Shared) -> Self {
+        Self::new(shared.cluster_map.newest().as_deref(), &[shared.node])
+    }
+
+    fn new(map: Option<&ClusterMap>, nodes: &[NodeId]) -> Self {
+        let Some(map) = map.filter(|it| it.members.len() > 1) else { return Self::default() };
+        let members = nodes.iter().filter_map(|it| map.members.get(it));
+        let mut names = Box::<[_]>::from_iter(members.map(|it| it.name.clone()));
+        names.sort();
+        Self(names)
+    }
 }
 
 /// A write as it is applied.
@@ -152,7 +171,17 @@ impl Partition {
             return Err(Rejection::TooFewReplicas);
         }
         check_disks(self.group.disk_problem(), &needs_memory)?;
-        if needs_memory() && self.is_full() { Err(Rejection::OutOfMemory) } else { Ok(()) }
+        if needs_memory() && self.is_full() { Err(self.out_of_memory()) } else { Ok(()) }
+    }
+
+    #[cold]
+    fn out_of_memory(&self) -> Rejection {
+        let mut nodes = self.group.full_followers();
+        if self.memory.pressure().is_full {
+            nodes.extend(self.group.members().nodes.get(&self.replica()));
+        }
+        let map = self.state_machine.cluster_map.newest();
+        Rejection::OutOfMemory(FullMembers::new(map.as_deref(), &nodes))
     }
 
     fn allows(&self, feature: Feature) -> bool {
@@ -163,7 +192,6 @@ impl Partition {
     /// blocks in which streams are trimmed.
     #[inline]
     fn prepare<'w, 'a>(&self, write: &'w Write<'a>, buffer: &'a mut Vec<u8>) -> Cow<'w, Write<'a>> {
-        let block_count = self.memory.settings().stream_block_entries_count();
         Cow::Owned(match *write {
             Write::Restore { key, payload, expiry, replace, access } => {
                 let Some(converted) = dump::convert(payload) else { return Cow::Borrowed(write) };
@@ -182,10 +210,12 @@ impl Partition {
             {
                 checked
             }
-            _ if write.needs_nonce() || block_count != Trim::BLOCK_ENTRIES_COUNT_MAX => write
-                .clone()
-                .with_nonce(|| self.nonces_count.fetch_add(1, Ordering::Relaxed))
-                .with_trim_block(block_count),
+            _ if write.needs_nonce() => write.clone().with_nonce(|| self.rng.next_u64()),
+            _ if write.trims_in_blocks() => {
+                let block_count = self.memory.settings().stream_block_entries_count();
+                let write = write.clone().with_trim_block(block_count);
+                if self.allows(Feature::SizedBlocks) { write.with_sized_blocks() } else { write }
+            }
             _ => return Cow::Borrowed(write),
         })
     }

@@ -177,10 +177,12 @@ impl Draft {
     }
 
     /// Copies keys, and those that the patterns of a sort need. The store is locked only briefly at a time.
+    /// After each slice, `has_room` gets the size of the values that were expanded so far.
     pub(crate) fn detach<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
         sort: Option<&Sort<'_>>,
+        mut has_room: impl FnMut(usize) -> bool,
     ) -> Result<DetachedKeys, OpError> {
         let mut detached = self.view_slice(|overlay, store| overlay.detach(store, keys));
         let Some(sort) = sort else { return Ok(detached) };
@@ -191,6 +193,9 @@ impl Draft {
                 self.view_slice(|overlay, store| {
                     overlay.detach_more(store, &mut keys, &mut detached)
                 })?;
+                if !has_room(detached.expanded_bytes()) {
+                    return Err(OpError::ReplyTooLarge);
+                }
             }
         }
         Ok(detached)
@@ -226,9 +231,6 @@ impl Draft {
         write: &Write<'_>,
         copied_bytes_max: usize,
     ) -> Result<Reply<'static>, NotLogged> {
-        let nonce = || self.store.lock().applied_index() << 24 ^ self.steps_count as u64;
-        let random = write.needs_nonce().then(|| write.clone().with_nonce(nonce));
-        let write = random.as_ref().unwrap_or(write);
         let index = self.steps_count;
         let reply = self.execute(write, copied_bytes_max).ok_or(NotLogged::TooLarge)?;
         match slot_of_write(write) {

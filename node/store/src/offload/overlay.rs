@@ -13,6 +13,7 @@ use super::copied_keys::{CopiedKeys, KeyChanges};
 use crate::collection::tree::Tree;
 use crate::observe::events::RecordedEvents;
 use crate::operation::description::ValueUse;
+use crate::operation::scan::random_tries;
 use crate::snapshot::encode_item;
 use crate::store::EntryScope;
 use crate::table::access::Counting;
@@ -287,14 +288,21 @@ impl Overlay {
         page
     }
 
-    /// As [`Store::random_key`], but it also returns `None` if it draws a key that the overlay has removed.
+    /// As [`Store::random_key`]. It may also return `None` if the overlay has removed nearly all keys.
     #[must_use]
     pub fn random_key<'s>(&'s self, store: &'s Store, random: u64) -> Option<&'s [u8]> {
         let copies_count = self.table.usage().entries_count();
-        let rank = random % self.keys_count(store).max(copies_count).max(1) as u64;
-        let mut copies = self.table.buckets_from(0).flat_map(|(_, items)| items);
-        let key = copies.nth(rank as usize).map(Item::key);
-        key.or_else(|| store.random_key(random, self.stamp())).filter(|it| self.exists(store, it))
+        let count = copies_count + if self.is_flushed { 0 } else { store.usage().entries_count() };
+        random_tries(random).find_map(|random| {
+            let rank = random.checked_rem(count as u64)? as usize;
+            let key = match rank.checked_sub(copies_count) {
+                None => self.table.buckets_from(0).flat_map(|(_, items)| items).nth(rank)?.key(),
+                // A key with a copy must not have two chances.
+                Some(rank) => Some(store.random_item(rank as u64)?.1.key())
+                    .filter(|key| self.table_of(key).is_none())?,
+            };
+            self.exists(store, key).then_some(key)
+        })
     }
 
     /// Returns true if the key has a value.

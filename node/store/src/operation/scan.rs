@@ -75,6 +75,11 @@ impl Cursor {
     }
 }
 
+/// A random number for each attempt to find a key.
+pub(crate) fn random_tries(random: u64) -> impl Iterator<Item = u64> {
+    (0..RANDOM_KEY_TRIES).map(move |attempt| KeyHash::new(&attempt.to_le_bytes(), random).0)
+}
+
 impl Store {
     /// Examines about `count` keys from the cursor on and returns those that match. Expired and stale keys do
     /// not count towards `count`, but one page examines at most about 2048 items, or `count` if that is
@@ -138,8 +143,7 @@ impl Store {
     /// if there is no such key, or if nearly all keys have expired: then use a scan.
     #[must_use]
     pub fn random_key(&self, random: u64, now: UnixMillis) -> Option<&[u8]> {
-        (0..RANDOM_KEY_TRIES).find_map(|attempt| {
-            let random = KeyHash::new(&attempt.to_le_bytes(), random).0;
+        random_tries(random).find_map(|random| {
             let (table, item) = self.random_item(random)?;
             table.is_visible(item, now).then_some(item.key())
         })
@@ -164,7 +168,8 @@ impl Store {
         items.filter(move |item| table.is_visible(item, now)).map(Item::key)
     }
 
-    fn random_item(&self, random: u64) -> Option<(&SlotTable, &Item)> {
+    /// The item whose rank is this number, modulo the number of items.
+    pub(crate) fn random_item(&self, random: u64) -> Option<(&SlotTable, &Item)> {
         let entries_count = self.usage().entries_count();
         let mut rank = usize::try_from(random % entries_count.max(1) as u64).ok()?;
         let table = self.slots.iter().find(|table| {

@@ -203,8 +203,8 @@ impl Write<'_> {
         )
     }
 
-    /// The same write with the number from which it derives random choices, if it makes any. Writes to one key in the
-    /// same millisecond should get different numbers.
+    /// The same write with the number from which it derives random choices, if it makes any. The number must be random: a
+    /// counter can cancel out the time, with which it is combined.
     #[must_use]
     pub fn with_nonce(mut self, next_nonce: impl FnOnce() -> u64) -> Self {
         if let Self::Collection {

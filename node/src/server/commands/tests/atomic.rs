@@ -159,6 +159,57 @@ async fn commands_and_scripts_trim_streams_in_blocks_of_the_configured_size() {
     check_new_node(config(), AnyKey, &exchanges).await;
 }
 
+/// The bulk strings among the replies in database 1 that are numbers.
+async fn numbers_from(node: &TestNode, lines: &[&str]) -> Vec<u64> {
+    let replies = replies_to(node.any_key, &[&["SELECT 1"], lines].concat()).await;
+    replies.lines().filter_map(|line| line.parse().ok()).collect()
+}
+
+#[tokio::test]
+async fn times_increase_in_the_order_of_the_commands() {
+    let node = node().await;
+    let script = "EVAL \"for i = 1, 2000 do end return redis.call('time')\" 1 k";
+    let transaction = ["MULTI", "PUBLISH c m", "PING", "TIME", "PUBLISH c m", script, "EXEC"];
+    let numbers = numbers_from(&node, &[&transaction[..], &[script; 50]].concat()).await;
+    assert_eq!(numbers.len(), 2 * 52);
+    assert!(numbers.chunks(2).is_sorted_by(|one, next| one < next), "{numbers:?}");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn draws_of_a_sole_replica_are_independent() {
+    let node = node().await;
+    let fill = "EVAL \"for i = 1, 300 do redis.call('sadd', 's', i) redis.call('hset', 'h', i, i) \
+                redis.call('zadd', 'z', i, i) end\" 0";
+    numbers_from(&node, &[fill]).await;
+    for body in [
+        "local it = redis.call('spop', 's') redis.call('sadd', 's', it) return it",
+        "return redis.call('srandmember', 's')",
+        "return redis.call('hrandfield', 'h')",
+        "return redis.call('zrandmember', 'z')",
+        "return tostring(math.random(300))",
+    ] {
+        // `CLIENT LIST` ends the batch, so that each script has its own entry.
+        let script = format!("EVAL \"{body}\" 0");
+        let draws = numbers_from(&node, &[script.as_str(), "CLIENT LIST"].repeat(200)).await;
+        let repeats_count = draws.windows(2).filter(|pair| pair[0] == pair[1]).count();
+        assert!(draws.len() == 200 && repeats_count < 12, "{body}: {draws:?}");
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn random_keys_have_equal_chances_after_the_writes_of_their_script() {
+    let node = node().await;
+    let script = "EVAL \"redis.call('incr', 1) for i = 3, 8 do redis.call('del', i) end local keys = {} \
+                  for i = 1, 400 do keys[i] = redis.call('randomkey') end return keys\" 0";
+    numbers_from(&node, &["MSET 1 0 2 0 3 0 4 0 5 0 6 0 7 0 8 0 9 0 10 0"]).await;
+    let keys = numbers_from(&node, &[script]).await;
+    let counts = [1, 2, 9, 10].map(|key| keys.iter().filter(|&&it| it == key).count());
+    assert!(counts.iter().all(|count| (50..=155).contains(count)), "{counts:?}");
+    node.shutdown().await;
+}
+
 #[tokio::test]
 async fn the_calls_and_errors_of_scripts_are_counted() {
     let node = node().await;
