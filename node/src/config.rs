@@ -3,6 +3,7 @@
 
 mod embedded;
 mod format;
+mod given;
 mod import;
 mod initial;
 mod listener;
@@ -13,29 +14,34 @@ mod table;
 #[cfg(test)]
 mod tests;
 pub mod units;
+mod unused;
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use scatterhoard_ring::{ClusterSettings, PartitionCount, PersistenceMode};
+use scatterhoard_ring::{ClusterMap, ClusterSettings, PartitionCount, PersistenceMode};
 use scatterhoard_store::Policy;
 
 pub use self::embedded::NodeOptions;
 pub use self::format::parse_partition_count;
+pub(crate) use self::given::Given;
+pub use self::given::Marks;
 pub(crate) use self::initial::InitialSetting;
 pub use self::listener::ClientListener;
 pub(crate) use self::memory_size::process_bytes_max;
 pub use self::redis_paths::RedisPaths;
 use self::setting::Parameter;
-pub(crate) use self::setting::Setter;
+pub(crate) use self::setting::{ClusterChange, Scope, Setter};
 pub use self::setting::{Flag, Section, Setting, TextKind};
 pub(crate) use self::table::RuntimeConfig;
 pub use self::table::{Config, NodeConfig, SETTINGS};
+pub(crate) use self::unused::UnusedSetting;
+pub use self::unused::unused_directives;
 
-/// The declared settings that `CONFIG` knows, once for each of their names.
+/// The values of [`RuntimeConfig`], once for each of their names.
 pub(crate) fn parameters() -> impl Iterator<Item = (&'static str, &'static Parameter)> {
-    let all = table::FIXED_PARAMETERS.iter().chain(table::LIVE_PARAMETERS);
+    let all = table::LIVE_PARAMETERS.iter();
     all.flat_map(|parameter| parameter.names.iter().map(move |&name| (name, parameter)))
 }
 
@@ -51,6 +57,13 @@ impl Config {
 
     /// `ACL LOG` keeps no more entries, whatever `acllog-max-len` says. A client without a password can add them.
     pub const ACL_LOG_COUNT_MAX: u64 = 10_000;
+
+    /// The values of a cluster. Settings whose scope is the node have their defaults.
+    pub(crate) fn of_cluster(map: &ClusterMap) -> Self {
+        let mut config = Self::default();
+        SETTINGS.iter().for_each(|it| (it.adopt)(&mut config, map));
+        config
+    }
 
     /// The meaning of a value of `partitions`.
     pub(crate) const fn partition_count(partitions: u16) -> PartitionCount {
@@ -171,9 +184,19 @@ fn is_beyond_loopback(address: &SocketAddr) -> bool {
 }
 
 impl RuntimeConfig {
+    /// Replaces the default by the mode of the last run.
+    pub(crate) fn restore_compression(&self, mode: scatterhoard_store::Compression) {
+        self.compression.swap(mode as u64);
+    }
+
     /// The eviction policy for full memory.
     pub(crate) fn policy(&self) -> Policy {
         self.maxmemory_policy()
+    }
+
+    /// Only for `control/shared_policy.rs`, which orders the changes.
+    pub(crate) fn set_policy(&self, policy: Policy) {
+        self.maxmemory_policy.set(format::LiveFormat::encode(&format::EvictionPolicy, policy));
     }
 
     /// Returns true if the reads of a client with this value of `CLIENT NO-TOUCH` are no use of their keys.

@@ -1,7 +1,6 @@
 //! Values that `CONFIG SET` changes: their storage, and their syntax in Redis. The settings themselves are declared in
 //! `config/table.rs`.
 
-pub(crate) mod encoding_limits;
 pub(crate) mod log_level;
 pub(crate) mod save_rules;
 
@@ -88,12 +87,12 @@ pub(crate) enum SettingError {
     Policy,
     #[error("argument(s) must be one of the following: debug, verbose, notice, warning, nothing")]
     LogLevel,
-    #[error("argument(s) must be one of the following: wait, continue")]
-    LostMajority,
     #[error("argument(s) must be one of the following: {0}")]
     OneOf(String),
-    #[error(transparent)]
-    Databases(scatterhoard_ring::InvalidDatabaseSet),
+    #[error("{0}")]
+    Syntax(String),
+    #[error("it would have no effect: {0}")]
+    NoEffect(&'static str),
     #[error("the program that embeds this node controls the log")]
     FixedLog,
     #[error(transparent)]

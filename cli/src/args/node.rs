@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches, value_parser};
 use scatterhoard_command::acl::HIDDEN;
 use scatterhoard_node::Sharding;
-use scatterhoard_node::settings::TextKind;
+use scatterhoard_node::settings::{Setting, TextKind};
 use serde::de::DeserializeSeed;
 use serde::{Deserialize, Deserializer, de};
 
@@ -54,6 +54,14 @@ pub(crate) struct CheckConfigArgs {
     pub(crate) directives: Vec<Argument>,
 }
 
+/// The form of a flag's value, as far as a file must know it.
+#[derive(Clone, Copy)]
+pub(crate) enum ValueForm {
+    Text,
+    Path,
+    List,
+}
+
 /// The values from one source, by the name of their flag. Their syntax has been checked. Only a list has several.
 #[derive(Clone, Default)]
 pub(crate) struct Layer(BTreeMap<&'static str, Vec<OsString>>);
@@ -61,6 +69,19 @@ pub(crate) struct Layer(BTreeMap<&'static str, Vec<OsString>>);
 impl Layer {
     pub(crate) fn is_flag(name: &str) -> bool {
         NodeFlag::named(name).is_some()
+    }
+
+    /// The names of all flags, each with the form of its value.
+    pub(crate) fn flags() -> impl Iterator<Item = (&'static str, ValueForm)> {
+        FLAGS.iter().map(|flag| {
+            let form = match flag.target {
+                _ if is_list(flag) => ValueForm::List,
+                Target::List(_) => ValueForm::List,
+                Target::Path(_) => ValueForm::Path,
+                Target::Declared(_) | Target::Value(_) | Target::Switch(_) => ValueForm::Text,
+            };
+            (flag.spec.name, form)
+        })
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {
@@ -75,6 +96,13 @@ impl Layer {
     pub(crate) fn insert(&mut self, name: &'static str, value: &OsStr) -> Result<(), String> {
         NodeFlag::named(name).expect("a declared flag").set(&mut NodeSettings::default(), value)?;
         self.0.insert(name, vec![value.into()]);
+        Ok(())
+    }
+
+    /// Adds an element to a list. The error says what was expected.
+    pub(crate) fn push(&mut self, name: &'static str, element: &str) -> Result<(), String> {
+        NodeFlag::named(name).expect("a declared flag").check_syntax(element)?;
+        self.0.entry(name).or_default().push(element.into());
         Ok(())
     }
 
@@ -122,11 +150,14 @@ impl Layer {
                 flag.set(&mut settings, value).map_err(|error| format!("--{name}: {error}"))?;
             }
         }
-        if settings.is_standalone && !self.has("any-key-database-0") {
-            settings.config.any_key_database_0 = Sharding::Unsharded;
+        if self.has("standalone") && !self.has("any-key-database-0") {
+            let mode = if settings.is_standalone { Sharding::Unsharded } else { Sharding::Sharded };
+            settings.config.set("any-key-database-0", mode.name())?;
         }
         if settings.config.sharded_database.is_some() && !self.has("divide-plain-multi") {
             settings.config.divide_plain_multi = true;
+            let setting = Setting::named("divide-plain-multi").expect("a declared flag");
+            setting.mark_implied(&mut settings.config);
         }
         // The first node may have its limit from a redis.conf. A restart finds its cluster without --join.
         if settings.is_standalone && !self.has("max-value") {

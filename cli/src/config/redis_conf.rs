@@ -3,6 +3,7 @@
 //! Each directive is applied, is known to have no meaning here, or is an error. One that restricts access is never ignored.
 
 pub(crate) mod arguments;
+mod declared;
 mod differences;
 mod directives;
 mod files;
@@ -22,6 +23,7 @@ mod users;
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use self::arguments::Argument;
 use self::directives::{Directive, Directives, Effect};
@@ -50,16 +52,16 @@ pub(crate) fn translate(
     flags: &Layer,
 ) -> Translation {
     let mut conf = begin(path, load(path, text, arguments), flags);
+    declared::read_own_names(&mut conf);
+    let user_source = UserSource::new(path, text, arguments, &conf.flags);
     let settings = settings(&mut conf);
     unavailable::mark(&mut conf);
     let directives = conf.finish();
     let settings = match error(&directives) {
         Some(error) => Err(error),
-        None => settings.map(|it| Settings {
-            notices: notices(path, &directives),
-            user_source: UserSource::new(path, text, arguments, flags),
-            ..it
-        }),
+        None => {
+            settings.map(|it| Settings { notices: notices(path, &directives), user_source, ..it })
+        }
     };
     Translation { directives, settings }
 }
@@ -74,39 +76,42 @@ fn load(path: &Path, text: &[u8], arguments: &[Argument]) -> files::Loader {
     loader
 }
 
-fn begin<'a>(path: &Path, loader: files::Loader, flags: &'a Layer) -> Directives<'a> {
+fn begin(path: &Path, loader: files::Loader, flags: &Layer) -> Directives {
     Directives {
         list: loader.directives,
         file: path.display().to_string(),
         dir: loader.dir,
-        flags,
+        flags: flags.clone(),
         layer: Layer::default(),
+        stated: Vec::new(),
         known: vec!["include"],
     }
 }
 
-/// The names of all directives, without aliases. A translation asks for each of them, even that of an empty file.
-fn directive_names() -> Vec<&'static str> {
+/// The names of the directives of Redis, without aliases. A translation asks for each of them, even that of an empty file.
+static DIRECTIVE_NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
     let flags = Layer::default();
     let mut conf = begin(Path::new(""), files::Loader::default(), &flags);
     let _defaults = settings(&mut conf);
     conf.known
-}
+});
 
-fn settings(conf: &mut Directives<'_>) -> Result<Settings, SettingsError> {
-    names::mark_unused(conf);
+fn settings(conf: &mut Directives) -> Result<Settings, SettingsError> {
+    let mut initial_settings = names::mark_unused(conf);
     general::translate(conf);
     let general::Process { log_file, pid_file } = general::process(conf);
     let persistence::Files { takeover, paths, allows_truncated_aof, save_rules } =
         persistence::translate(conf);
     let (users, disabled_commands) = (users::lines(conf), users::disabled_commands(conf));
-    let mut initial_settings = general::initial_settings(conf);
+    initial_settings.extend(general::initial_settings(conf));
     initial_settings.extend(save_rules.map(|it| ("save".to_owned(), it)));
     let network = network::Network::read(conf);
+    declared::read_redis_names(conf);
 
     let layers = conf.flags.clone().with_fallback(conf.layer.clone());
     let mut merged = layers.over_defaults().map_err(SettingsError::Invalid)?;
     let config = &mut merged.config;
+    declared::mark_implied(conf, config);
     (config.users, config.disabled_commands) = (users, disabled_commands);
     (config.takeover, config.initial_settings) = (takeover, initial_settings);
     config.redis_paths = Some(paths);

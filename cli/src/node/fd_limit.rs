@@ -56,7 +56,9 @@ pub(crate) fn apply_fd_limit(config: Config) -> Result<Config, FdLimitError> {
 fn limit_clients(limit: usize, config: Config) -> Option<Config> {
     let clients_limit = limit.checked_sub(reserved_count(&config)).filter(|&count| count > 0)?;
     let clients_max = config.clients_max.min(clients_limit);
-    Some(Config { clients_max, clients_limit, ..config })
+    let clients_requested =
+        Some(config.clients_max).filter(|&it| it > clients_limit && config.is_given("max-clients"));
+    Some(Config { clients_max, clients_limit, clients_requested, ..config })
 }
 
 #[cfg(test)]

@@ -23,6 +23,11 @@ pub(super) trait Format {
     /// The error says what was expected.
     fn parse(&self, text: &str) -> Result<Self::Value, String>;
 
+    /// Parses a value of `CONFIG SET`, with the syntax and the errors of Redis, and checks its bounds.
+    fn parse_in_redis(&self, text: &[u8]) -> Result<Self::Value, SettingError> {
+        self.parse(&String::from_utf8_lossy(text)).map_err(SettingError::Syntax)
+    }
+
     fn show(&self, value: &Self::Value) -> String;
 
     /// The value for `CONFIG GET`.
@@ -45,11 +50,8 @@ pub(super) trait Format {
     }
 }
 
-/// A format for `CONFIG SET`. Its values are stored in 64 bits, so that they are read without a lock.
+/// A format of [`RuntimeConfig`](super::RuntimeConfig). Its values are stored in 64 bits, so that they are read without a lock.
 pub(super) trait LiveFormat: Format {
-    /// Parses a value in the syntax of Redis, and checks its bounds.
-    fn parse_in_redis(&self, text: &[u8]) -> Result<Self::Value, SettingError>;
-
     fn encode(&self, value: Self::Value) -> u64;
 
     fn decode(&self, bits: u64) -> Self::Value;
@@ -73,13 +75,21 @@ fn parse_error<F: Format>(format: &F, value: &F::Value) -> Option<String> {
 /// A whole number in a range.
 pub(super) struct Count<T>(pub(super) RangeInclusive<T>);
 
-impl<T: FromStr + Display + PartialOrd> Format for Count<T> {
+impl<T> Format for Count<T>
+where
+    T: FromStr + Display + PartialOrd + Copy + TryFrom<i64> + TryInto<i64>,
+{
     type Value = T;
 
     fn parse(&self, text: &str) -> Result<T, String> {
         let number = text.parse().ok().filter(|number| self.0.contains(number));
         let (min, max) = (self.0.start(), self.0.end());
         number.ok_or_else(|| format!("expected a whole number from {min} to {max}"))
+    }
+
+    fn parse_in_redis(&self, text: &[u8]) -> Result<T, SettingError> {
+        let number = parse_integer(text, saturate(*self.0.start()), saturate(*self.0.end()))?;
+        Ok(self.decode(number.cast_unsigned()))
     }
 
     fn show(&self, number: &T) -> String {
@@ -99,11 +109,6 @@ impl<T> LiveFormat for Count<T>
 where
     T: FromStr + Display + PartialOrd + Copy + TryFrom<i64> + TryInto<i64>,
 {
-    fn parse_in_redis(&self, text: &[u8]) -> Result<T, SettingError> {
-        let number = parse_integer(text, saturate(*self.0.start()), saturate(*self.0.end()))?;
-        Ok(self.decode(number.cast_unsigned()))
-    }
-
     fn encode(&self, number: T) -> u64 {
         saturate(number).cast_unsigned()
     }
@@ -136,6 +141,11 @@ impl Format for Time {
         parse_text(text).map(|HumanDuration(time)| time)
     }
 
+    fn parse_in_redis(&self, text: &[u8]) -> Result<Duration, SettingError> {
+        let (min, max) = (self.0.start().as_millis(), self.0.end().as_millis());
+        parse_integer(text, saturate(min), saturate(max)).map(|ms| self.decode(ms.unsigned_abs()))
+    }
+
     fn show(&self, time: &Duration) -> String {
         match time.subsec_nanos() {
             0 => format!("{}s", time.as_secs()),
@@ -159,11 +169,6 @@ impl Format for Time {
 }
 
 impl LiveFormat for Time {
-    fn parse_in_redis(&self, text: &[u8]) -> Result<Duration, SettingError> {
-        let (min, max) = (self.0.start().as_millis(), self.0.end().as_millis());
-        parse_integer(text, saturate(min), saturate(max)).map(|ms| self.decode(ms.unsigned_abs()))
-    }
-
     fn encode(&self, time: Duration) -> u64 {
         saturate(time.as_millis()).unsigned_abs()
     }
@@ -183,6 +188,10 @@ impl Format for WholeSeconds {
         parse_text(text).map(|Seconds(time)| time)
     }
 
+    fn parse_in_redis(&self, text: &[u8]) -> Result<Duration, SettingError> {
+        parse_integer(text, 0, i32::MAX.into()).map(|seconds| self.decode(seconds.unsigned_abs()))
+    }
+
     fn show(&self, time: &Duration) -> String {
         time.as_secs().to_string()
     }
@@ -193,10 +202,6 @@ impl Format for WholeSeconds {
 }
 
 impl LiveFormat for WholeSeconds {
-    fn parse_in_redis(&self, text: &[u8]) -> Result<Duration, SettingError> {
-        parse_integer(text, 0, i32::MAX.into()).map(|seconds| self.decode(seconds.unsigned_abs()))
-    }
-
     fn encode(&self, time: Duration) -> u64 {
         time.as_secs()
     }
@@ -214,6 +219,12 @@ impl Format for Size {
 
     fn parse(&self, text: &str) -> Result<usize, String> {
         parse_text(text).map(|ByteSize(bytes)| self.decode(bytes))
+    }
+
+    fn parse_in_redis(&self, text: &[u8]) -> Result<usize, SettingError> {
+        let bytes = self.decode(parse_bytes(text)?);
+        let (min, max) = (saturate(*self.0.start()), saturate(*self.0.end()));
+        self.0.contains(&bytes).then_some(bytes).ok_or(SettingError::OutOfRange { min, max })
     }
 
     fn show(&self, bytes: &usize) -> String {
@@ -235,12 +246,6 @@ impl Format for Size {
 }
 
 impl LiveFormat for Size {
-    fn parse_in_redis(&self, text: &[u8]) -> Result<usize, SettingError> {
-        let bytes = self.decode(parse_bytes(text)?);
-        let (min, max) = (saturate(*self.0.start()), saturate(*self.0.end()));
-        self.0.contains(&bytes).then_some(bytes).ok_or(SettingError::OutOfRange { min, max })
-    }
-
     fn encode(&self, bytes: usize) -> u64 {
         bytes as u64
     }
@@ -260,6 +265,10 @@ impl Format for MemoryLimit {
         text.parse().map(|MemorySize(bytes)| bytes)
     }
 
+    fn parse_in_redis(&self, text: &[u8]) -> Result<u64, SettingError> {
+        parse_bytes(text)
+    }
+
     fn show(&self, bytes: &u64) -> String {
         ByteSize(*bytes).to_string()
     }
@@ -270,10 +279,6 @@ impl Format for MemoryLimit {
 }
 
 impl LiveFormat for MemoryLimit {
-    fn parse_in_redis(&self, text: &[u8]) -> Result<u64, SettingError> {
-        parse_bytes(text)
-    }
-
     fn encode(&self, bytes: u64) -> u64 {
         bytes
     }
@@ -290,7 +295,12 @@ impl Format for ByteRate {
     type Value = u64;
 
     fn parse(&self, text: &str) -> Result<u64, String> {
-        parse_text(text.strip_suffix("/s").unwrap_or(text)).map(|ByteSize(bytes)| bytes)
+        let text = text.to_ascii_lowercase();
+        parse_text(text.strip_suffix("/s").unwrap_or(&text)).map(|ByteSize(bytes)| bytes)
+    }
+
+    fn parse_in_redis(&self, text: &[u8]) -> Result<u64, SettingError> {
+        parse_bytes(text)
     }
 
     fn show(&self, bytes: &u64) -> String {
@@ -303,10 +313,6 @@ impl Format for ByteRate {
 }
 
 impl LiveFormat for ByteRate {
-    fn parse_in_redis(&self, text: &[u8]) -> Result<u64, SettingError> {
-        parse_bytes(text)
-    }
-
     fn encode(&self, bytes: u64) -> u64 {
         bytes
     }
@@ -323,7 +329,8 @@ impl Format for DatabaseNumber {
     type Value = Option<u8>;
 
     fn parse(&self, text: &str) -> Result<Option<u8>, String> {
-        (text != "none").then(|| Count(1..=Database::COUNT - 1).parse(text)).transpose()
+        let is_number = !text.eq_ignore_ascii_case("none");
+        is_number.then(|| Count(1..=Database::COUNT - 1).parse(text)).transpose()
     }
 
     fn show(&self, number: &Option<u8>) -> String {
@@ -347,6 +354,10 @@ impl Format for Databases {
 
     fn show(&self, set: &DatabaseSet) -> String {
         if set.is_empty() { "none".to_owned() } else { set.to_string() }
+    }
+
+    fn show_in_redis(&self, set: &DatabaseSet) -> String {
+        set.to_string()
     }
 }
 
@@ -417,12 +428,6 @@ impl Format for YesNo {
         }
     }
 
-    fn show(&self, is_yes: &bool) -> String {
-        if *is_yes { "yes" } else { "no" }.to_owned()
-    }
-}
-
-impl LiveFormat for YesNo {
     fn parse_in_redis(&self, text: &[u8]) -> Result<bool, SettingError> {
         match text.to_ascii_lowercase().as_slice() {
             b"yes" => Ok(true),
@@ -431,6 +436,12 @@ impl LiveFormat for YesNo {
         }
     }
 
+    fn show(&self, is_yes: &bool) -> String {
+        if *is_yes { "yes" } else { "no" }.to_owned()
+    }
+}
+
+impl LiveFormat for YesNo {
     fn encode(&self, is_yes: bool) -> u64 {
         is_yes.into()
     }
@@ -455,7 +466,7 @@ impl<T: Copy> Format for YesMeans<T> {
     }
 }
 
-/// One of these values, by the name that the function returns.
+/// One of these values, by the name that the function returns, in upper or lower case.
 pub(super) struct OneOf<T: 'static>(pub(super) &'static [T], pub(super) fn(T) -> &'static str);
 
 impl<T: Copy> Format for OneOf<T> {
@@ -463,12 +474,17 @@ impl<T: Copy> Format for OneOf<T> {
 
     fn parse(&self, text: &str) -> Result<T, String> {
         let Self(values, name) = *self;
-        values.iter().copied().find(|&it| name(it) == text).ok_or_else(|| {
+        values.iter().copied().find(|&it| name(it).eq_ignore_ascii_case(text)).ok_or_else(|| {
             match Vec::from_iter(values.iter().copied().map(name)).as_slice() {
                 [first, second] => format!("expected {first} or {second}"),
                 names => format!("expected one of {}", names.join(", ")),
             }
         })
+    }
+
+    fn parse_in_redis(&self, text: &[u8]) -> Result<T, SettingError> {
+        let names = || Vec::from_iter(self.0.iter().copied().map(self.1)).join(", ");
+        self.parse(&String::from_utf8_lossy(text)).map_err(|_| SettingError::OneOf(names()))
     }
 
     fn show(&self, value: &T) -> String {
@@ -477,12 +493,6 @@ impl<T: Copy> Format for OneOf<T> {
 }
 
 impl<T: Copy + PartialEq> LiveFormat for OneOf<T> {
-    fn parse_in_redis(&self, text: &[u8]) -> Result<T, SettingError> {
-        let names = || Vec::from_iter(self.0.iter().copied().map(self.1)).join(", ");
-        self.parse(&String::from_utf8_lossy(text).to_lowercase())
-            .map_err(|_| SettingError::OneOf(names()))
-    }
-
     fn encode(&self, value: T) -> u64 {
         self.0.iter().position(|&it| it == value).expect("the list has every value") as u64
     }
@@ -504,7 +514,7 @@ impl Format for RequiredByDefault {
             return Ok(Some(Requirement::Required));
         }
         let names = OneOf(&[Requirement::Optional, Requirement::Required], Requirement::name);
-        names.parse(&text.to_ascii_lowercase()).map(Some)
+        names.parse(text).map(Some)
     }
 
     fn show(&self, value: &Self::Value) -> String {
@@ -534,7 +544,11 @@ impl Format for EvictionPolicy {
     type Value = Policy;
 
     fn parse(&self, text: &str) -> Result<Policy, String> {
-        OneOf(&Policy::ALL, Policy::name).parse(&text.to_ascii_lowercase())
+        OneOf(&Policy::ALL, Policy::name).parse(text)
+    }
+
+    fn parse_in_redis(&self, text: &[u8]) -> Result<Policy, SettingError> {
+        str::from_utf8(text).ok().and_then(|name| name.parse().ok()).ok_or(SettingError::Policy)
     }
 
     fn show(&self, policy: &Policy) -> String {
@@ -543,10 +557,6 @@ impl Format for EvictionPolicy {
 }
 
 impl LiveFormat for EvictionPolicy {
-    fn parse_in_redis(&self, text: &[u8]) -> Result<Policy, SettingError> {
-        str::from_utf8(text).ok().and_then(|name| name.parse().ok()).ok_or(SettingError::Policy)
-    }
-
     fn encode(&self, policy: Policy) -> u64 {
         Policy::ALL.iter().position(|&it| it == policy).expect("ALL contains every policy") as u64
     }

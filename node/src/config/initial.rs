@@ -1,8 +1,9 @@
 //! The values of [`Config::initial_settings`], which are checked without a running node.
 
-use super::{Config, Setter, parameters};
+use super::table::LIVE_PARAMETERS;
+use super::{Config, Setter, Setting, UnusedSetting, parameters};
 use crate::runtime_config::save_rules::SaveRules;
-use crate::runtime_config::{OutputLimit, encoding_limits, parse_integer, parse_output_limit};
+use crate::runtime_config::{OutputLimit, parse_integer, parse_output_limit};
 
 /// A valid initial value.
 pub(crate) enum InitialSetting {
@@ -11,6 +12,7 @@ pub(crate) enum InitialSetting {
     OutputLimit(OutputLimit),
     SaveRules(SaveRules),
     TrackedKeysCount(u64),
+    Unused(UnusedSetting),
     /// `CONFIG SET` accepts it without an effect.
     Ignored,
 }
@@ -25,9 +27,9 @@ impl InitialSetting {
             "save" => SaveRules::parse(value).map(Self::SaveRules),
             "tracking-table-max-keys" => parse_integer(value, 0, i64::MAX)
                 .map(|count| Self::TrackedKeysCount(count.unsigned_abs())),
-            name => match parameters().find(|it| it.0 == name).and_then(|it| it.1.set) {
+            name => match parameters().find(|it| it.0 == name).map(|it| it.1.set) {
                 Some(setter) => (setter.parse)(value).map(|bits| Self::Declared(setter, bits)),
-                None => encoding_limits::check(name, value)?.map(|()| Self::Ignored),
+                None => UnusedSetting::parse(name, value)?.map(Self::Unused),
             },
         };
         Some(parsed.map_err(|error| error.to_string()))
@@ -35,6 +37,12 @@ impl InitialSetting {
 }
 
 impl Config {
+    /// The names for `initial_settings` that have an effect, one value and no flag, without aliases.
+    pub fn names_without_flag() -> impl Iterator<Item = &'static str> {
+        let declared = LIVE_PARAMETERS.iter().map(|it| it.names[0]);
+        declared.filter(|name| Setting::named(name).is_none()).chain(["tracking-table-max-keys"])
+    }
+
     /// Checks an entry for `initial_settings`. `None`: the name is not allowed there. The error is that of `CONFIG SET`.
     #[must_use]
     pub fn check_initial_setting(name: &str, value: &str) -> Option<Result<(), String>> {

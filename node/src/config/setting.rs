@@ -1,7 +1,9 @@
 //! The parts of a declared setting, and the macro that derives them from its declaration.
 
+use scatterhoard_ring::{ClusterMap, DatabaseChange, LostMajority};
+
 use super::format::Format;
-use super::{Config, RuntimeConfig};
+use super::{Config, Given, RuntimeConfig, SETTINGS};
 use crate::runtime_config::{Live, SettingError};
 
 /// The names and the help of a setting, outside of the program.
@@ -60,10 +62,39 @@ pub enum TextKind {
     Secret,
 }
 
+/// The owner of the value that is in force.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope {
+    /// Each node has its own value.
+    Node,
+    /// The cluster keeps the value of the node that has created it. Only this command, followed by a value, changes it.
+    Creation(Option<&'static str>),
+    /// The cluster has one value, which `CONFIG SET` changes.
+    Cluster(fn(&Config) -> ClusterChange),
+}
+
+/// The change of the cluster map that stores a setting.
+#[derive(Clone, Copy)]
+pub(crate) enum ClusterChange {
+    LostMajority(LostMajority),
+    Databases(DatabaseChange),
+}
+
 /// A field of [`Config`] that has a flag.
 pub struct Setting {
     /// Its names and help.
     pub flag: Flag,
+    /// Its names as an argument of `redis-server`. A redis.conf and `CONFIG` also know the name of the flag.
+    pub redis_names: &'static [&'static str],
+    pub(crate) scope: Scope,
+    pub(super) field: &'static str,
+    pub(crate) is_default: fn(&Config) -> bool,
+    /// The value in the syntax of the flag.
+    pub(crate) show: fn(&Config) -> String,
+    pub(crate) show_in_redis: fn(&Config) -> String,
+    pub(crate) set_in_redis: fn(&mut Config, &[u8]) -> Result<(), SettingError>,
+    /// Copies the value of the cluster, unless the scope is the node.
+    pub(super) adopt: fn(&mut Config, &ClusterMap),
     pub(super) kind: fn() -> TextKind,
     pub(super) help: fn(&Flag) -> String,
     pub(super) set: fn(&mut Config, &str) -> Result<(), String>,
@@ -72,6 +103,18 @@ pub struct Setting {
 }
 
 impl Setting {
+    /// The setting with this lower-case name of a flag or a directive.
+    #[must_use]
+    pub fn named(name: &str) -> Option<&'static Self> {
+        SETTINGS.iter().find(|it| it.names().any(|known| known == name))
+    }
+
+    /// The names in `CONFIG`, first those of Redis.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+        let own = Some(self.flag.name).filter(|it| !self.redis_names.contains(it));
+        self.redis_names.iter().copied().chain(own)
+    }
+
     /// The kind of text that [`Setting::set`] accepts.
     #[must_use]
     pub fn kind(&self) -> TextKind {
@@ -84,12 +127,14 @@ impl Setting {
         (self.help)(&self.flag)
     }
 
-    /// Parses a value, and stores it in its field.
+    /// Parses a value, and stores it in its field. The setting then counts as given.
     ///
     /// # Errors
     /// What was expected instead of the text. The configuration is unchanged.
     pub fn set(&self, config: &mut Config, text: &str) -> Result<(), String> {
-        (self.set)(config, text)
+        (self.set)(config, text)?;
+        config.marks.insert(self.field, Given::Explicitly);
+        Ok(())
     }
 
     /// Checks the value against its bounds and the other settings. Call it after all of them have been set.
@@ -111,13 +156,12 @@ pub(super) fn help<F: Format>(flag: &Flag, format: &F, default: &F::Value) -> St
     format!("{text} [default: {}]", if default.is_empty() { "none" } else { &default })
 }
 
-/// A declared setting as `CONFIG` sees it.
+/// A value of [`RuntimeConfig`] as `CONFIG` sees it.
 pub(crate) struct Parameter {
     /// Lower case. Names after the first are aliases.
     pub(crate) names: &'static [&'static str],
-    pub(crate) get: fn(&Config, &RuntimeConfig) -> String,
-    /// `None`: it cannot be changed.
-    pub(crate) set: Option<Setter>,
+    pub(crate) get: fn(&RuntimeConfig) -> String,
+    pub(crate) set: Setter,
 }
 
 /// The two steps of `CONFIG SET`, which parses all its values before it stores any.
@@ -134,6 +178,8 @@ macro_rules! declare_settings {
         declare_settings! { @released $($released)* }
         declare_settings! { @all {$($released)* $($later)*} without_flag $live }
     };
+
+    (@first $first:expr, $($others:expr,)*) => { $first };
 
     (@released $($(#[$doc:meta])+ $field:ident: $type:ty = $default:expr $(=> $flag:tt)?,)*) => {
         /// The settings of a node in release 0.1.1.
@@ -166,7 +212,8 @@ macro_rules! declare_settings {
                 format: $format:expr,
                 flag: $flag:expr,
                 $(reject: $reject:expr,)?
-                $(config_get: $get_names:expr,)?
+                $(scope: $scope:expr, stored: $stored:expr,)?
+                $(in_redis: $redis_names:expr,)?
                 $(config_set: $set_names:expr,)?
             })?,
         )*}
@@ -183,6 +230,8 @@ macro_rules! declare_settings {
         #[derive(Clone, Debug)]
         pub struct Config {
             $($(#[$doc])+ pub $field: $type,)*
+            /// The record for [`Config::is_given`].
+            pub marks: Marks,
         }
 
         impl NodeOptions {$(
@@ -190,13 +239,14 @@ macro_rules! declare_settings {
             #[must_use]
             pub fn $field(mut self, value: $type) -> Self {
                 self.config.$field = value;
+                self.config.marks.insert(stringify!($field), Given::Explicitly);
                 self
             }
         )*}
 
         impl Default for Config {
             fn default() -> Self {
-                Self { $($field: $default,)* }
+                Self { $($field: $default,)* marks: Marks::default() }
             }
         }
 
@@ -207,6 +257,19 @@ macro_rules! declare_settings {
             }
             Setting {
                 flag: $flag,
+                redis_names: &declare_settings!(@first $($redis_names,)? $($set_names,)? [],),
+                scope: declare_settings!(@first $($scope,)? Scope::Node,),
+                field: stringify!($field),
+                is_default: |config| <$type as PartialEq>::eq(&config.$field, &$default),
+                show: |config| format().show(&config.$field),
+                show_in_redis: |config| format().show_in_redis(&config.$field),
+                set_in_redis: |config, text| {
+                    format().parse_in_redis(text).map(|value| config.$field = value)
+                },
+                adopt: |_config, _map| {$(
+                    const STORED: fn(&ClusterMap) -> $type = $stored;
+                    _config.$field = STORED(_map);
+                )?},
                 kind: || format().kind(),
                 help: |flag| setting::help(flag, &format(), &Config::default().$field),
                 set: |config, text| format().parse(text).map(|value| config.$field = value),
@@ -217,12 +280,6 @@ macro_rules! declare_settings {
                 },
             }
         },)?)*];
-
-        pub(super) static FIXED_PARAMETERS: &[Parameter] = &[$($($(Parameter {
-            names: &$get_names,
-            get: |config, _| $format.show_in_redis(&config.$field),
-            set: None,
-        },)?)?)*];
 
         declare_settings! {
             @live
@@ -236,6 +293,7 @@ macro_rules! declare_settings {
         pub(crate) struct RuntimeConfig {
             $(pub(super) $field: Live,)*
             pub(super) suspended: super::import::Suspended,
+            pub(crate) unused: super::unused::UnusedValues,
         }
 
         impl RuntimeConfig {
@@ -247,6 +305,7 @@ macro_rules! declare_settings {
                         Live::new($format.encode(initial(config)))
                     },)*
                     suspended: Default::default(),
+                    unused: Default::default(),
                 }
             }
 
@@ -261,11 +320,11 @@ macro_rules! declare_settings {
             }
             Parameter {
                 names: &$names,
-                get: |_, live| format().show_in_redis(&format().decode(live.$field.get())),
-                set: Some(Setter {
+                get: |live| format().show_in_redis(&format().decode(live.$field.get())),
+                set: Setter {
                     parse: |text| format().parse_in_redis(text).map(|it| format().encode(it)),
                     cell: |live| &live.$field,
-                }),
+                },
             }
         },)*];
     };

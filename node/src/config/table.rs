@@ -1,18 +1,19 @@
 //! The settings of a node, each declared once.
 //!
 //! An entry is a field of [`Config`] with its default, and a method of [`NodeOptions`]. `#[doc(hidden)]` marks those that
-//! only `hoard` and tests need. A block after it gives the field a flag, a variable and a key in the file. Its lines have
-//! this order:
+//! only `hoard` and tests need. A block after it gives the field a flag, a variable, a key in both kinds of file
+//! and a name in `CONFIG GET`. Its lines have this order:
 //!
 //! - `format`: the syntax and the bounds of the value; see [`super::format`].
 //! - `flag`: the name and the help. The help lists the flags in the order of this table.
 //! - `reject`, optional: a further rule. It returns the problem, as the rest of a sentence that begins with the flag.
-//! - `config_get`, optional: the names under which `CONFIG GET` shows the value.
+//! - `scope` and `stored`, unless each node has its own value: the [`Scope`], and the value in the cluster map.
+//! - `in_redis`, optional: the names that Redis or Valkey have for it.
 //! - `config_set`, instead: the names under which `CONFIG SET` also changes it. The field is then only the initial
 //!   value. [`RuntimeConfig`] has the current one, from a method with the name of the field.
 //!
 //! Fields without a block are only for programs, or `hoard` computes them from flags of its own (addresses, secrets from
-//! files). If a part of the server or the cluster map holds the current value, `server/commands/config.rs` has its name
+//! files). If a part of the server holds the current value, `server/commands/config.rs` has its name
 //! for `CONFIG`.
 
 use std::net::{IpAddr, SocketAddr};
@@ -22,8 +23,8 @@ use std::time::Duration;
 
 use scatterhoard_cluster::Secret;
 use scatterhoard_ring::{
-    ClusterId, ClusterVersion, DatabaseSet, LostMajority, PersistenceMode, Sharding,
-    VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX, Weight,
+    ClusterId, ClusterMap, ClusterVersion, DatabaseChange, DatabaseSet, LostMajority,
+    PartitionCount, PersistenceMode, Sharding, VIRTUAL_NODES_DEFAULT, VIRTUAL_NODES_MAX, Weight,
 };
 use scatterhoard_store::{Compression, EventFilter, Policy, Trim};
 
@@ -32,7 +33,10 @@ use super::format::{
     Format, Fsync, LiveFormat, MemoryLimit, OneOf, Partitions, RequiredByDefault, SecretText,
     SecretTextOr, Size, Text, TextOr, Time, WholeSeconds, YesMeans, YesNo,
 };
-use super::setting::{self, Flag, Parameter, Section, Setter, Setting, declare_settings};
+use super::given::{Given, Marks};
+use super::setting::{
+    self, ClusterChange, Flag, Parameter, Scope, Section, Setter, Setting, declare_settings,
+};
 use super::{
     AnyKeyOrder, AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, RedisPaths,
     Requirement, Roles, TlsClientUser,
@@ -67,7 +71,7 @@ declare_settings! {
                 help: "Permissions of --unixsocket in octal digits, such as 770; a string in the file. \
                        0: the umask decides",
             },
-            config_get: ["unixsocketperm"],
+            in_redis: ["unixsocketperm"],
         },
         /// True if clients can use only `unixsocket`: no Redis port is opened, and the HTTP port only with an `admin_token`.
         unixsocket_only: bool = false,
@@ -87,7 +91,6 @@ declare_settings! {
                 }
                 name => long_label(name),
             },
-            config_get: ["sentinel-name"],
         },
         /// Password of the Sentinel port, or the word `none` if it needs none. `None`: as on the Redis ports.
         sentinel_password: Option<String> = None => {
@@ -121,7 +124,7 @@ declare_settings! {
                 "{:?} is no host name: it may have letters, digits, `-`, `.` and `_`, and no port",
                 it.hostname
             )),
-            config_get: ["cluster-announce-hostname"],
+            in_redis: ["cluster-announce-hostname"],
         },
         /// Endpoint type of other nodes in the replies to cluster clients.
         preferred_endpoint: PreferredEndpoint = PreferredEndpoint::Ip => {
@@ -134,7 +137,7 @@ declare_settings! {
             },
             reject: |it| (it.preferred_endpoint == PreferredEndpoint::Hostname && it.hostname.is_empty())
                 .then(|| "hostname needs --advertise-hostname".to_owned()),
-            config_get: ["cluster-preferred-endpoint-type"],
+            in_redis: ["cluster-preferred-endpoint-type"],
         },
         /// Peer addresses of the cluster to join, `host:port` each. Empty: create a cluster.
         join: Vec<String> = Vec::new(),
@@ -179,6 +182,7 @@ declare_settings! {
                        zones",
             },
             reject: |it| long_label(&it.zone),
+            in_redis: ["availability-zone"],
         },
         /// Factor for the points of this node on the ring, and for its share of the slots.
         weight: Weight = Weight::DEFAULT => {
@@ -188,7 +192,6 @@ declare_settings! {
                 help: "Share of this node, 0.1 to 10: with 2, it stores and leads twice as many slots as a \
                        node with 1, as far as the replicas allow",
             },
-            config_get: ["weight"],
         },
         /// Bytes per second that this node sends to new replicas, all together. 0: no limit.
         transfer_rate: u64 = 100 << 20 => {
@@ -222,7 +225,7 @@ declare_settings! {
                 help: "yes or no: refuse to start if other machines can reach the Redis or HTTP ports without \
                        --requirepass, or the peer port without --secret-file",
             },
-            config_get: ["protected-mode"],
+            in_redis: ["protected-mode"],
         },
         /// Timeout for leaving the cluster.
         leave_timeout: Duration = Duration::from_secs(20) => {
@@ -254,6 +257,8 @@ declare_settings! {
                 name: "replicas", value: "N", section: Section::Bootstrap,
                 help: "Number of replicas of every key, {bounds}. `hoard replicas` changes it later",
             },
+            scope: Scope::Creation(Some("hoard replicas")),
+            stored: |map| map.replica_counts().replicas,
         },
         /// For a new cluster: minimum number of voters for writes to a partition.
         replicas_min: u8 = 1 => {
@@ -265,6 +270,8 @@ declare_settings! {
             },
             reject: |it| (it.replicas_min > it.replicas)
                 .then(|| format!("{} is more than --replicas {}", it.replicas_min, it.replicas)),
+            scope: Scope::Creation(Some("hoard replicas --min")),
+            stored: |map| map.replica_counts().replicas_min,
         },
         /// For a new cluster: number of partitions, `1..=1024`, or [`NodeConfig::PARTITIONS_AUTO`].
         partitions: u16 = Config::PARTITIONS_AUTO => {
@@ -274,6 +281,11 @@ declare_settings! {
                 help: "Number of partitions: auto (they split and merge as nodes join and leave) or {bounds} \
                        of equal size. `hoard partitions` changes it later",
             },
+            scope: Scope::Creation(Some("hoard partitions")),
+            stored: |map| match map.partitioning.count {
+                PartitionCount::Auto => Config::PARTITIONS_AUTO,
+                PartitionCount::Fixed(count) => count,
+            },
         },
         /// For a new cluster: points on the ring of a node with weight 1, `1..=1024`.
         virtual_nodes: u16 = VIRTUAL_NODES_DEFAULT => {
@@ -282,6 +294,8 @@ declare_settings! {
                 name: "virtual-nodes", value: "N", section: Section::Bootstrap,
                 help: "Points on the consistent-hash ring for each node with --weight 1, {bounds}",
             },
+            scope: Scope::Creation(None),
+            stored: |map| map.partitioning.virtual_nodes,
         },
         /// The database 0 of clients on the any-key port, if this node creates the cluster.
         any_key_database_0: Sharding = Sharding::Sharded => {
@@ -292,6 +306,8 @@ declare_settings! {
                        keys in one partition, like databases 1 to 15: scripts and transactions can use any \
                        keys)",
             },
+            scope: Scope::Creation(None),
+            stored: |map| map.settings.any_key_database_0,
         },
         /// For a new cluster: time after which an unresponsive member is removed, within
         /// [`NodeConfig::replace_after_bounds`].
@@ -310,6 +326,8 @@ declare_settings! {
                 (time, (_, max)) => (time > max)
                     .then(|| format!("is more than {} days, the maximum", max.as_secs() / 86_400)),
             },
+            scope: Scope::Creation(None),
+            stored: |map| Duration::from_millis(map.settings.replace_after_ms.into()),
         },
         /// Memory limit for keys and values, including replicas, in bytes. 0: no limit.
         maxmemory: u64 = 0 => {
@@ -341,6 +359,9 @@ declare_settings! {
                 help: "Maximum size of a value, and of an argument of a command, {bounds}. The cluster keeps \
                        the value of the node that created it; use the same on all nodes",
             },
+            scope: Scope::Creation(None),
+            stored: |map| map.settings.value_bytes_max as usize,
+            in_redis: ["proto-max-bulk-len"],
         },
         /// Memory limit for pending writes to databases, including replicas, in bytes. Not part of `maxmemory`.
         pending_max: u64 = 64 << 20 => {
@@ -361,7 +382,6 @@ declare_settings! {
                 help: "Memory for cached values of keys that other nodes lead, in addition to --maxmemory; \
                        used only for clients that allow near reads. 0 disables the cache",
             },
-            config_get: ["near-cache-bytes"],
         },
         /// Size of a replica's log at which it is compacted, in bytes. A larger log lets a follower be away
         /// longer without a snapshot, but reduces the memory for keys.
@@ -384,6 +404,8 @@ declare_settings! {
                        everysec (all but the last 2 s), snapshot (those up to a snapshot each minute) or off. \
                        `hoard persistence` changes it later",
             },
+            scope: Scope::Creation(Some("hoard persistence")),
+            stored: |map| Some(map.persistence.mode),
         },
         /// Password of the default user, if one is required. Also protects HTTP requests that change something.
         requirepass: Option<String> = None => {
@@ -393,6 +415,7 @@ declare_settings! {
                 help: "Password for AUTH, and for HTTP requests that change something. Use a variable or the \
                        file rather than the flag, which other users of the machine can see",
             },
+            in_redis: ["requirepass"],
         },
         /// File with users in the format of Redis, for a new cluster and for `ACL LOAD`.
         acl_file: Option<PathBuf> = None,
@@ -437,6 +460,7 @@ declare_settings! {
             },
             reject: |it| (it.tls_auth_clients.is_some() && !it.has_client_authorities())
                 .then(|| "needs --tls-client-ca".to_owned()),
+            in_redis: ["tls-auth-clients"],
         },
         /// The field of a client certificate that selects a user.
         tls_client_user: TlsClientUser = TlsClientUser::Off => {
@@ -448,6 +472,7 @@ declare_settings! {
             },
             reject: |it| (it.tls_client_user != TlsClientUser::Off && !it.has_client_authorities())
                 .then(|| "needs --tls-client-ca".to_owned()),
+            in_redis: ["tls-auth-clients-user"],
         },
         /// Maximum number of clients, for both Redis ports together.
         clients_max: usize = 10_000 => {
@@ -458,6 +483,7 @@ declare_settings! {
                        the process may not open this many files and 256 more, or 320 with --data-dir \
                        (ulimit -Hn)",
             },
+            in_redis: ["maxclients"],
         },
         /// Upper limit for `CONFIG SET maxclients`, from the file descriptor limit of the process.
         #[doc(hidden)]
@@ -490,6 +516,7 @@ declare_settings! {
                 help: "Keyspace notifications to publish, with the letters of Redis: for example Ex for \
                        expired keys, or KEA. Use the same on all nodes",
             },
+            in_redis: ["notify-keyspace-events"],
         },
         /// Time after which the outcome of a write is unknown (`INDOUBT`).
         write_timeout: Duration = Duration::from_secs(2) => {
@@ -522,7 +549,6 @@ declare_settings! {
                        at the leader, linearizable) or near (cached values, at most --near-max-staleness \
                        old). A client can override this with CLIENT NEAR ON or OFF",
             },
-            config_get: ["any-key-reads"],
         },
         /// Maximum staleness of reads from this cache, within [`NodeConfig::near_staleness_bounds`].
         near_staleness_max: Duration = Duration::from_millis(200) => {
@@ -532,7 +558,6 @@ declare_settings! {
                 help: "Maximum staleness of a cached value, regardless of lost messages between nodes, \
                        {bounds}",
             },
-            config_get: ["near-max-staleness"],
         },
     }
 
@@ -562,7 +587,7 @@ declare_settings! {
                 name: "compression", value: "MODE", section: Section::Memory,
                 help: "Compression of strings in memory: no, zstd (each value alone) or dictionary (with one that \
                        the node trains; also shrinks small values). Clients get the plain values. Use the same on \
-                       all nodes",
+                       all nodes. Without this setting, a node keeps the mode of its last run",
             },
             config_set: ["compression"],
         },
@@ -577,6 +602,8 @@ declare_settings! {
                 help: "Databases whose keys are never evicted, by their numbers on --any-key, such as 0,2: for \
                        job queues beside a cache. It applies to the whole cluster, and stays until CONFIG SET replaces the list",
             },
+            scope: Scope::Cluster(|it| ClusterChange::Databases(DatabaseChange::SetNoEviction(it.noeviction_databases))),
+            stored: |map| map.databases.noeviction,
         },
         /// For a new cluster: the behaviour of a partition that can continue only without its last writes.
         lost_majority: LostMajority = LostMajority::Wait => {
@@ -587,6 +614,8 @@ declare_settings! {
                        (for that node or an operator) or continue (without them, after --replace-after; for \
                        data that can be loaded again). CONFIG SET changes it later",
             },
+            scope: Scope::Cluster(|it| ClusterChange::LostMajority(it.lost_majority)),
+            stored: |map| map.recovery.lost_majority,
         },
         /// For a new cluster with an unsharded database 0: the number of the sharded database on the any-key port, `1..=15`.
         /// Unlike the flag, it does not turn on `divide_plain_multi`.
@@ -599,6 +628,8 @@ declare_settings! {
             },
             reject: |it| (it.sharded_database.is_some() && it.any_key_database_0 == Sharding::Sharded)
                 .then(|| "needs --standalone or --any-key-database-0 unsharded: otherwise database 0 is the sharded one".to_owned()),
+            scope: Scope::Creation(Some("hoard shard")),
+            stored: |map| map.databases.sharded_number,
         },
         /// For a new cluster: true if the any-key port divides plain transactions with keys in several slots.
         divide_plain_multi: bool = false => {
@@ -608,6 +639,8 @@ declare_settings! {
                 help: "yes or no: on --any-key, accept a MULTI with keys in several slots if it only writes, \
                        or only reads, strings. Like MSET, it is then not atomic. CONFIG SET changes it later",
             },
+            scope: Scope::Cluster(|it| ClusterChange::Databases(DatabaseChange::DividePlainMulti(it.divide_plain_multi))),
+            stored: |map| map.databases.divides_plain_multi,
         },
         /// The cluster that has removed this node for its silence, with the addresses of its members. The node creates no other.
         #[doc(hidden)]
@@ -621,7 +654,6 @@ declare_settings! {
                        partition keep their order) or strict (all do; each change of the partition takes \
                        another round)",
             },
-            config_get: ["any-key-order"],
         },
         /// Folder with more authorities of clients, under the names that `openssl rehash` gives.
         tls_client_ca_dir: Option<PathBuf> = None,
@@ -638,11 +670,13 @@ declare_settings! {
                        fixed address) or one-master (the others are its replicas; for Sentinel and other \
                        clients that search for the master). All serve every command. Use the same on all nodes",
             },
-            config_get: ["roles"],
         },
         /// True if the Redis and Sentinel ports answer clients from other machines only with the error of protected mode.
         #[doc(hidden)]
         denies_remote_clients: bool = false,
+        /// The `clients_max` that was given, if `clients_limit` has reduced it.
+        #[doc(hidden)]
+        clients_requested: Option<usize> = None,
         /// True if `ACL SETUSER` gives all channels to a user that is new or reset. Redis, `acl-pubsub-default`.
         #[doc(hidden)]
         users_start_with_channels: bool = false,

@@ -40,9 +40,9 @@ fn at(text: &str) -> SocketAddr {
 /// `CONFIG SET`, and then `CONFIG GET`.
 fn set(live: &RuntimeConfig, name: &str, value: &str) -> Result<String, SettingError> {
     let (_, parameter) = parameters().find(|(known, _)| *known == name).unwrap();
-    let setter = parameter.set.unwrap();
+    let setter = parameter.set;
     (setter.cell)(live).set((setter.parse)(value.as_bytes())?);
-    Ok((parameter.get)(&Config::default(), live))
+    Ok((parameter.get)(live))
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn the_configuration_page_names_every_setting_that_can_change() {
     let page = include_str!("../../../docs/reference/configuration.md");
     let (_, section) = page.split_once("## Settings at run time").unwrap();
     let (section, _) = section.split_once("\n## ").unwrap();
-    for (name, _) in parameters().filter(|(_, parameter)| parameter.set.is_some()) {
+    for (name, _) in parameters() {
         assert!(section.contains(&format!("`{name}`")), "{name}");
     }
 }
@@ -147,4 +147,25 @@ fn denying_remote_clients_protects_only_the_redis_ports() {
     assert_eq!(Config { peer: all, ..config.clone() }.unprotected_address(), Some(all));
     let clients = ["127.0.0.1:1", "[::1]:1", "[::ffff:127.0.0.1]:1", "192.0.2.1:1"];
     assert_eq!(clients.map(|it| config.denies(at(it))), [false, false, false, true]);
+}
+
+#[test]
+fn a_program_gives_a_setting_by_its_method_its_field_or_an_initial_setting() {
+    assert!(SETTINGS.iter().all(|it| !Config::from(NodeConfig::default()).is_given(it.flag.name)));
+    assert!(Config::from(NodeOptions::new().replicas_min(1)).is_given("min-replicas"));
+    assert!(Config { replicas_min: 2, ..Config::default() }.is_given("min-replicas"));
+    let initial_settings = vec![("Compression".to_owned(), "no".to_owned())];
+    assert!(Config { initial_settings, ..Config::default() }.is_given("compression"));
+}
+
+#[test]
+fn each_name_is_declared_once_and_each_unused_default_is_valid() {
+    let declared = SETTINGS.iter().flat_map(Setting::names).chain(Config::names_without_flag());
+    let mut seen = std::collections::BTreeSet::new();
+    for name in declared.chain(unused_directives().map(|it| it.0)) {
+        assert!(seen.insert(name), "{name}");
+    }
+    for (name, default) in RuntimeConfig::new(&Config::default()).unused.all() {
+        assert_eq!(Config::check_initial_setting(name, &default), Some(Ok(())), "{name}");
+    }
 }

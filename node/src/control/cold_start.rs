@@ -68,9 +68,6 @@ pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), 
         Some(own) if persistence_mode::wanted_by_file(core).is_some() => {
             info!(from = %mode, to = %own, "the configuration file changes the mode of persistence")
         }
-        Some(own) if own != mode => {
-            warn!(%mode, "--fsync applies only to a new cluster; run `hoard persistence {own}`")
-        }
         None if !persistence.is_on() => {
             warn!(
                 "persistence is off; run `hoard persistence everysec` when all nodes have a --data-dir"

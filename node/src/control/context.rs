@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
-use scatterhoard_cluster::{Gossip, LeaderHint, NodeMeta};
-use scatterhoard_ring::{Feature, MemberState};
+use scatterhoard_cluster::{Gossip, LeaderHint, MemoryAdvert, NodeMeta};
+use scatterhoard_ring::{Feature, FormerPlaces, MemberState};
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,6 +21,7 @@ use crate::control::links::OwnLinks;
 use crate::control::recovery::Recovery;
 use crate::control::recovery::new_address::OwnAddress;
 use crate::control::reshape::Reshapes;
+use crate::control::shared_policy::{self, PolicyChanges};
 use crate::control::state_file::StateDir;
 use crate::control::upgrade::UpgradeTimer;
 use crate::invalidation::context::InvalidationContext;
@@ -43,6 +44,7 @@ pub(crate) struct ControlContext {
     pub(crate) links: OwnLinks,
     /// Reports of the partition leaders, for the controller.
     pub(crate) leader_reports: LeaderReportStore,
+    pub(crate) former_places: Mutex<FormerPlaces>,
     /// State of local replicas whose Raft core has failed.
     pub(crate) failed_replicas: FailedReplicas,
     /// True while this node leaves the cluster: it starts nothing new.
@@ -55,11 +57,14 @@ pub(crate) struct ControlContext {
     pub(crate) join_list: JoinList,
     /// Directory of the state file. `None`: no state is kept after the process ends.
     pub(crate) state_dir: Option<Arc<dyn StateDir>>,
+    /// Held while the mode of compression is saved.
+    pub(super) compression_turn: Arc<tokio::sync::Mutex<()>>,
     /// Recovery state of Raft groups that have lost their quorum.
     pub(crate) recovery: Recovery,
     pub(crate) forks: Forks,
     pub(crate) address: OwnAddress,
     pub(crate) reshapes: Reshapes,
+    pub(crate) policy_changes: PolicyChanges,
     pub(crate) upgrade_timer: UpgradeTimer,
     /// Cancelled when the cluster has removed this node.
     pub(crate) removed: CancellationToken,
@@ -85,20 +90,23 @@ impl ControlContext {
             invalidation,
             links: OwnLinks::default(),
             leader_reports: LeaderReportStore::default(),
+            former_places: Mutex::default(),
             failed_replicas: FailedReplicas::default(),
             leaving: AtomicBool::new(false),
             leave_requested: CancellationToken::new(),
             bootstrap: Bootstrap::default(),
             founders: Founders::default(),
             state_dir,
+            compression_turn: Arc::default(),
             recovery: Recovery::default(),
             reshapes: Reshapes::default(),
+            policy_changes: PolicyChanges::default(),
             upgrade_timer: UpgradeTimer::default(),
             removed: CancellationToken::new(),
         }
     }
 
-    /// The other histories that this node has met, and the files that it has set aside.
+    /// The other histories that this node has met, the files that it has set aside, and its settings that are not in force.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let sets = self.shared.storage.iter().flat_map(|it| it.folder.sets_aside());
         let sets = sets.map(|path| {
@@ -108,7 +116,12 @@ impl ControlContext {
                 path.display()
             )
         });
-        self.forks.warnings().into_iter().chain(sets).collect()
+        self.forks
+            .warnings()
+            .into_iter()
+            .chain(sets)
+            .chain(super::setting_warnings::explicit(self))
+            .collect()
     }
 
     /// Publishes the current metadata of this node by gossip.
@@ -129,6 +142,8 @@ impl ControlContext {
             term: it.group.leadership().borrow().term,
         };
         let links = self.shared.allows(Feature::Links).then(|| self.links.lock().clone());
+        let policy = shared_policy::number_of(self.shared.settings.policy());
+        let policy = self.shared.allows(Feature::SharedPolicy).then_some(policy);
         NodeMeta {
             name: self.shared.name.clone(),
             zone: self.shared.config.zone.clone(),
@@ -136,7 +151,7 @@ impl ControlContext {
             endpoints: self.shared.endpoints,
             epoch: self.shared.cluster_map.newest().map(|map| map.epoch).unwrap_or_default(),
             leaderships: led.map(leadership).collect(),
-            memory: self.partitions.memory.metadata(),
+            memory: MemoryAdvert { policy, ..self.partitions.memory.metadata() },
             state: if self.leaving.load(Ordering::SeqCst) {
                 MemberState::Leaving
             } else {

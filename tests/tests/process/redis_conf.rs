@@ -1,6 +1,7 @@
 //! Nodes that get their addresses, users and limits from a redis.conf, and `hoard check-config`.
 
 mod interrupted;
+mod settings;
 
 use std::fs;
 use std::io::{Read as _, Write as _};

@@ -95,3 +95,47 @@ fn a_warning_changes_no_readiness() {
     let ready = cluster.http(1, "GET", "/ready?cluster&verbose");
     assert!(ready.starts_with("HTTP/1.1 200") && ready.contains("2 of 3 replicas"), "{ready}");
 }
+
+#[test]
+fn each_node_names_the_explicit_settings_that_are_not_in_force() {
+    let new_cluster = "restore a backup into a new cluster";
+    let cases = [
+        ("lost-majority", "wait", "continue", "send `CONFIG SET lost-majority wait`"),
+        ("divide-plain-multi", "yes", "no", "send `CONFIG SET divide-plain-multi yes`"),
+        ("noeviction-databases", "none", "5", "send `CONFIG SET noeviction-databases none`"),
+        ("replicas", "5", "3", "run `hoard replicas 5`"),
+        ("min-replicas", "1", "2", "run `hoard replicas --min 1`"),
+        ("partitions", "auto", "1", "run `hoard partitions auto`"),
+        ("fsync", "always", "everysec", "run `hoard persistence always`"),
+        ("any-key-database-0", "unsharded", "sharded", new_cluster),
+        ("sharded-database", "1", "none", new_cluster),
+        ("max-value", "128mb", "64mb", new_cluster),
+    ];
+    let builder = Cluster::builder(3).partitions(1).replicas_min(2);
+    let mut cluster = builder.persistence(EverySecond).build(8205);
+    let change =
+        "CONFIG SET lost-majority continue noeviction-databases 5 notify-keyspace-events Kg";
+    assert_eq!(super::databases::send(&mut cluster, (1, 0), change), "OK");
+    assert!(!status(&mut cluster, 1).to_string().contains("not in force"));
+    let others =
+        [("virtual-nodes", "7"), ("replace-after", "77s"), ("notify-keyspace-events", "xE")];
+    cluster.restart_with(2, |config| {
+        for (flag, value) in cases.iter().map(|it| (it.0, it.1)).chain(others) {
+            config.set(flag, value).unwrap();
+        }
+    });
+    cluster.wait_stable();
+    cluster.wait(REACTION);
+    for node in 1..=3 {
+        let problems = status(&mut cluster, node)["problems"].to_string();
+        let start = |flag, value| format!("--{flag} {value} of n2 is not in force: ");
+        for (flag, value, stored, change) in cases {
+            let text = start(flag, value)
+                + &format!("the cluster has {stored}. To change that, {change};");
+            assert!(problems.contains(&text), "n{node}, {flag}: {problems}");
+        }
+        assert!(others.iter().all(|it| problems.contains(&start(it.0, it.1))), "{problems}");
+        assert_eq!(problems.matches("not in force").count(), cases.len() + others.len());
+        assert!(cluster.is_ready_as_seen_by(node));
+    }
+}

@@ -3,15 +3,14 @@
 //! clap cannot parse them: they have aliases, any letter case, and any number of values, which may begin with a hyphen. A name
 //! that is neither a flag nor a directive is left to clap, whose error suggests a similar flag or directive.
 
-use std::cell::LazyCell;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::directives::Directive;
-use super::names;
 use super::syntax::{self, Word};
+use super::{DIRECTIVE_NAMES, names};
 use crate::args::Layer;
 
 /// Stands in messages for the file and line of an argument.
@@ -97,8 +96,8 @@ pub(crate) fn split(args: &[OsString]) -> (Vec<OsString>, Vec<Argument>) {
         [_, command, rest @ ..] if has_directives(command) => (args[..2].to_vec(), rest),
         _ => return (args.to_vec(), Vec::new()),
     };
-    let known = LazyCell::new(super::directive_names);
-    let is_directive = |name: &str| known.contains(&&*names::current(&name.to_ascii_lowercase()));
+    let is_directive =
+        |name: &str| DIRECTIVE_NAMES.contains(&&*names::current(&name.to_ascii_lowercase()));
     let is_option = |arg: &OsString| {
         LongOption::parse(arg).is_some_and(|it| it.is_flag(None) || is_directive(it.name))
     };
@@ -153,7 +152,7 @@ pub(crate) fn suggest_directive(mut error: clap::Error, args: &[OsString]) -> cl
         |kind| Some(error.get(kind)?.to_string().strip_prefix("--")?.to_ascii_lowercase());
     let Some(name) = name_of(ContextKind::InvalidArg) else { return error };
     let to_flag = name_of(ContextKind::SuggestedArg).map(|it| strsim::osa_distance(&name, &it));
-    if let Some((distance, directive)) = names::nearest(&name, &super::directive_names())
+    if let Some((distance, directive)) = names::nearest(&name, &DIRECTIVE_NAMES)
         && to_flag.is_none_or(|to_flag| distance < to_flag)
     {
         error.remove(ContextKind::Suggested);

@@ -67,7 +67,7 @@ const RULES: [Rule; 15] = [
 ];
 
 /// Replaces the effects that the other modules have given to these directives, except errors.
-pub(super) fn mark(conf: &mut Directives<'_>, config: &Config) {
+pub(super) fn mark(conf: &mut Directives, config: &Config) {
     for (name, applies, text) in RULES {
         mark_if(conf, name, applies, text);
     }
@@ -90,7 +90,7 @@ pub(super) fn mark(conf: &mut Directives<'_>, config: &Config) {
 }
 
 /// Tests the value that holds, unless a flag overrides it.
-fn mark_if(conf: &mut Directives<'_>, name: &str, applies: impl Fn(&str) -> bool, text: &str) {
+fn mark_if(conf: &mut Directives, name: &str, applies: impl Fn(&str) -> bool, text: &str) {
     let Some((at, args)) = conf.peek(name).pop().filter(|_| !conf.flags.has(name)) else { return };
     if applies(&String::from_utf8_lossy(&args.join(&b' '))) {
         conf.differs(at, text);

@@ -86,21 +86,23 @@ impl At {
 }
 
 /// A translation in progress.
-pub(super) struct Directives<'a> {
+pub(super) struct Directives {
     pub(super) list: Vec<Directive>,
     /// The name of the outermost file.
     pub(super) file: String,
     /// The base of relative paths.
     pub(super) dir: PathBuf,
-    /// The flags and variables, which override the file.
-    pub(super) flags: &'a Layer,
+    /// The flags, variables and directives of our own, which override those of Redis.
+    pub(super) flags: Layer,
     /// The flags that the directives stand for.
     pub(super) layer: Layer,
+    /// The flags for which the file has a line.
+    pub(super) stated: Vec<&'static str>,
     /// The names that have been asked for.
     pub(super) known: Vec<&'static str>,
 }
 
-impl Directives<'_> {
+impl Directives {
     /// The values of all valid directives with this name or an alias. The others become errors.
     pub(super) fn all<T>(
         &mut self,
@@ -164,6 +166,7 @@ impl Directives<'_> {
         if self.flags.has(name) {
             return self.applied(at, format!("overridden by --{name}"));
         }
+        self.stated.extend(at.0.map(|_| name));
         match self.layer.insert(name, value.as_ref()) {
             Ok(()) => self.applied(at, self.layer.describe(name)),
             Err(reason) => self.error(at, reason),

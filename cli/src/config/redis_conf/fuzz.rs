@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use scatterhoard_node::settings::Config;
+use scatterhoard_node::settings::{Config, Setting};
 
-use super::{resembles_toml, syntax, translate, users};
+use super::{DIRECTIVE_NAMES, resembles_toml, syntax, translate, users};
 use crate::args::Layer;
 
 /// A file. Properties: nothing panics, each directive has an effect, and a valid file opens no unprotected port.
@@ -32,7 +32,7 @@ fn assert_protected(config: &Config) {
     }
 }
 
-/// Returns true if a line would read a file, or resolve a name.
+/// Returns true if a line would read a file or resolve a name, or is a flag that may do so or open a port.
 fn reaches_outside(line: &[u8]) -> bool {
     let words = syntax::words(line).unwrap_or_default();
     let Some((name, args)) = words.split_first() else { return false };
@@ -42,6 +42,8 @@ fn reaches_outside(line: &[u8]) -> bool {
         b"cluster-announce-ip" => syntax::text(args).is_ok_and(|it| !is_address(&it)),
         b"bind" => syntax::list(args)
             .is_ok_and(|all| all.iter().any(|it| !is_address(it.strip_prefix('-').unwrap_or(it)))),
-        _ => false,
+        other => str::from_utf8(other).is_ok_and(|it| {
+            Layer::is_flag(it) && Setting::named(it).is_none() && !DIRECTIVE_NAMES.contains(&it)
+        }),
     }
 }

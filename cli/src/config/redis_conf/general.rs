@@ -16,38 +16,6 @@ const CLIENTS_COUNT_MAX: u64 = 1_000_000;
 
 pub(super) const DATABASES_COUNT: u64 = 16;
 
-/// Directives whose value a flag takes as it is.
-const FLAGS: [(&str, &str); 11] = [
-    ("activedefrag", "activedefrag"),
-    ("availability-zone", "zone"),
-    ("cluster-announce-hostname", "advertise-hostname"),
-    ("cluster-preferred-endpoint-type", "preferred-endpoint-type"),
-    ("compression", "compression"),
-    ("maxmemory-policy", "maxmemory-policy"),
-    ("notify-keyspace-events", "notify-keyspace-events"),
-    ("requirepass", "requirepass"),
-    ("tcp-keepalive", "tcp-keepalive"),
-    ("timeout", "timeout"),
-    ("unixsocketperm", "unixsocketperm"),
-];
-
-/// Directives that only `CONFIG SET` has.
-const RUN_TIME: [&str; 13] = [
-    "acllog-max-len",
-    "active-defrag-cycle-max",
-    "active-defrag-cycle-min",
-    "active-defrag-ignore-bytes",
-    "active-defrag-threshold-lower",
-    "active-defrag-threshold-upper",
-    "busy-reply-threshold",
-    "latency-monitor-threshold",
-    "slowlog-log-slower-than",
-    "slowlog-max-len",
-    "stop-writes-on-bgsave-error",
-    "stream-node-max-entries",
-    "tracking-table-max-keys",
-];
-
 /// Directives with one accepted value, and the advice for others.
 const FIXED: [(&str, &str, &str); 10] = [
     ("client-default-resp", "2", "clients select RESP3 with HELLO 3"),
@@ -74,12 +42,7 @@ const REFUSED: [(&str, &str); 2] = [
     ),
 ];
 
-pub(super) fn translate(conf: &mut Directives<'_>) {
-    for (name, flag) in FLAGS {
-        if let Some((at, value)) = conf.last(name, syntax::text) {
-            conf.flag(at, flag, value);
-        }
-    }
+pub(super) fn translate(conf: &mut Directives) {
     for (name, accepted, advice) in FIXED {
         match conf.last(name, syntax::text) {
             Some((at, value)) if !value.eq_ignore_ascii_case(accepted) => {
@@ -95,7 +58,7 @@ pub(super) fn translate(conf: &mut Directives<'_>) {
     replication(conf);
 }
 
-fn limits(conf: &mut Directives<'_>) {
+fn limits(conf: &mut Directives) {
     if let Some((at, bytes)) = conf.last("maxmemory", syntax::bytes) {
         conf.flag(at, "maxmemory", ByteSize(bytes).to_string());
     }
@@ -115,7 +78,7 @@ fn limits(conf: &mut Directives<'_>) {
     }
 }
 
-fn replication(conf: &mut Directives<'_>) {
+fn replication(conf: &mut Directives) {
     let is_replica = |args: &[Word]| match &syntax::list(args)?[..] {
         [no, one] if no.eq_ignore_ascii_case("no") && one.eq_ignore_ascii_case("one") => Ok(false),
         [_, port] if port.parse::<u16>().is_ok() => Ok(true),
@@ -135,7 +98,7 @@ fn replication(conf: &mut Directives<'_>) {
     let (lag_at, lag) = conf.last_or("min-replicas-max-lag", syntax::number, 10);
     conf.unused(lag_at, "a write always waits for a majority of the replicas");
     match conf.last_or("min-replicas-to-write", syntax::number, 0) {
-        (at, count) if count == 0 || lag == 0 => conf.applied(at, "none"),
+        (at, count) if count == 0 || lag == 0 => conf.flag(at, "min-replicas", "1"),
         (at, 7..) => conf.error(at, "expected at most 6"),
         (at, count) => {
             // The flags count the leader, too.
@@ -147,9 +110,9 @@ fn replication(conf: &mut Directives<'_>) {
 }
 
 /// The value of [`Config::initial_settings`].
-pub(super) fn initial_settings(conf: &mut Directives<'_>) -> Vec<(String, String)> {
+pub(super) fn initial_settings(conf: &mut Directives) -> Vec<(String, String)> {
     let single = |name| conf.last(name, syntax::text).map(|(at, value)| (at, name, value));
-    let mut given = Vec::from_iter(RUN_TIME.into_iter().filter_map(single));
+    let mut given = Vec::from_iter(Config::names_without_flag().filter_map(single));
     let (name, mut normal) = ("client-output-buffer-limit", Vec::new());
     for (at, words) in conf.all(name, syntax::list) {
         for class in words.chunks(4) {
@@ -179,7 +142,7 @@ pub(super) struct Process {
     pub(super) pid_file: Option<PathBuf>,
 }
 
-pub(super) fn process(conf: &mut Directives<'_>) -> Process {
+pub(super) fn process(conf: &mut Directives) -> Process {
     let levels = ["debug", "verbose", "notice", "warning", "nothing"];
     if let Some((at, level)) = conf.last("loglevel", |args| syntax::one_of(args, &levels)) {
         conf.flag(at, "log", level);

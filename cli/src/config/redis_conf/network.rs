@@ -35,7 +35,7 @@ pub(super) struct Network {
 
 impl Network {
     /// Reads the directives, and translates those that are flags.
-    pub(super) fn read(conf: &mut Directives<'_>) -> Self {
+    pub(super) fn read(conf: &mut Directives) -> Self {
         let (at, is_cluster) = conf.last_or("cluster-enabled", syntax::yes_no, false);
         conf.flag(at, "standalone", if is_cluster { "no" } else { "yes" });
         if is_cluster && !conf.flags.has("standalone") {
@@ -59,7 +59,7 @@ impl Network {
         network
     }
 
-    fn read_cluster_addresses(&mut self, conf: &mut Directives<'_>, is_cluster: bool) {
+    fn read_cluster_addresses(&mut self, conf: &mut Directives, is_cluster: bool) {
         let names = [
             "cluster-port",
             "cluster-announce-bus-port",
@@ -89,7 +89,7 @@ impl Network {
     }
 
     /// Sets the addresses that no flag has set.
-    pub(super) fn apply(mut self, conf: &mut Directives<'_>, settings: &mut NodeSettings) {
+    pub(super) fn apply(mut self, conf: &mut Directives, settings: &mut NodeSettings) {
         let is_standalone = settings.is_standalone;
         if is_standalone {
             settings.ports.prefer_any_key();
@@ -132,7 +132,7 @@ impl Network {
     }
 
     /// Applies protected mode, and puts the address first that others should use. Leaves at least one.
-    fn choose_addresses(&mut self, conf: &mut Directives<'_>, settings: &mut NodeSettings) {
+    fn choose_addresses(&mut self, conf: &mut Directives, settings: &mut NodeSettings) {
         let (at, binds) = &mut self.binds;
         let is_limited = settings.config.protected_mode
             && users::is_open(&settings.config)
@@ -187,7 +187,7 @@ impl Network {
         complete(&mut ports.peer, inner, peer);
     }
 
-    fn add_listeners(&self, conf: &mut Directives<'_>, settings: &mut NodeSettings) {
+    fn add_listeners(&self, conf: &mut Directives, settings: &mut NodeSettings) {
         let is_plain = self.tls_port.1 != 0 && !conf.flags.has("tls");
         for ((at, port), tls) in
             [(self.port, is_plain.then_some(Requirement::Optional)), (self.tls_port, None)]
@@ -209,7 +209,7 @@ impl Network {
         }
     }
 
-    fn use_only_socket(&self, conf: &mut Directives<'_>, settings: &mut NodeSettings) {
+    fn use_only_socket(&self, conf: &mut Directives, settings: &mut NodeSettings) {
         let at = self.port.0.or(self.binds.0);
         settings.config.unixsocket_only = true;
         conf.applied(self.binds.0, "none");
@@ -225,7 +225,7 @@ impl Network {
 }
 
 /// Otherwise any user of this machine could join, without a certificate or the permissions of the socket.
-fn close_peer_port(conf: &mut Directives<'_>, settings: &mut NodeSettings, at: At) {
+fn close_peer_port(conf: &mut Directives, settings: &mut NodeSettings, at: At) {
     settings.config.secret = random_secret();
     if settings.secret_file.is_none()
         && (settings.config.secret.is_none() || conf.flags.has("join"))
@@ -244,7 +244,7 @@ fn redis_ports(
 }
 
 /// Keeps the peer port closed to other machines without a secret. A node on its own then needs no `--advertise`.
-fn guard_peer_port(conf: &mut Directives<'_>, settings: &mut NodeSettings, main: IpAddr) {
+fn guard_peer_port(conf: &mut Directives, settings: &mut NodeSettings, main: IpAddr) {
     let ports = &mut settings.ports;
     if ports.peer.is_some_and(|it| !it.socket_addr().ip().is_loopback()) {
         if settings.secret_file.is_none() && !conf.flags.has("protected-mode") {

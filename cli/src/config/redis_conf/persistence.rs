@@ -23,7 +23,7 @@ pub(super) struct Files {
     pub(super) save_rules: Option<String>,
 }
 
-pub(super) fn translate(conf: &mut Directives<'_>) -> Files {
+pub(super) fn translate(conf: &mut Directives) -> Files {
     let (dir_at, _) = conf.last_or("dir", syntax::word, Word::new());
     let (append_at, appends) = conf.last_or("appendonly", syntax::yes_no, false);
     let (dump_at, dump) = conf.last_or("dbfilename", file_name, DUMP_NAME.to_owned());
@@ -99,7 +99,7 @@ fn save_rules(saves: &[(At, String)]) -> Option<String> {
 
 /// Sets `--fsync`, and returns its value. `None`: Redis would save nothing.
 fn mode(
-    conf: &mut Directives<'_>,
+    conf: &mut Directives,
     (append_at, appends): (At, bool),
     saves: &[(At, String)],
 ) -> Option<&'static str> {
@@ -126,7 +126,7 @@ fn mode(
 
 /// The file that Redis would load, and the names of all its files.
 fn takeover(
-    conf: &mut Directives<'_>,
+    conf: &mut Directives,
     appends: bool,
     (dump_at, dump): (At, &str),
 ) -> (Option<PathBuf>, RedisPaths) {

@@ -4,7 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use scatterhoard_node::Requirement;
-use scatterhoard_node::settings::Config;
+use scatterhoard_node::settings::{Config, SETTINGS};
 
 use super::*;
 use crate::config::settings::ConfigFile;
@@ -211,6 +211,43 @@ fn compression_is_a_directive_although_redis_lacks_it() {
     assert_eq!(config("rdbcompression yes").compression.name(), "no");
     assert_eq!(config("compression dictionary").compression.name(), "dictionary");
     assert!(translated("compression yes", &[]).settings.is_err());
+}
+
+#[test]
+fn every_flag_is_a_directive() {
+    for (name, _) in Layer::flags() {
+        let error = refusal(name);
+        assert!(error.starts_with(&format!("redis.conf:1: {name}: ")), "{error}");
+    }
+    let text = "dir /\ndata-dir d\nfsync always\nsave 60 1\njoin a:1, b:2\njoin c:3\nreplicaof a 1\n\
+                noeviction-databases 0 2\nnoeviction-databases 5\nreplicas 5\nmin-replicas-to-write 1";
+    let config = config(text);
+    assert_eq!(config.data_dir, Some("/d".into()));
+    assert_eq!(config.fsync.unwrap().name(), "always");
+    assert_eq!(config.join, ["a:1", "b:2", "c:3"]);
+    assert_eq!(config.noeviction_databases.to_string(), "0,2,5");
+    assert_eq!((config.replicas, config.replicas_min), (5, 2));
+    let config = translated(text, &[("replicas", "4"), ("join", "d:4")]).settings.unwrap().config;
+    assert_eq!((config.replicas, config.join), (4, vec!["d:4".to_owned()]));
+    assert!(refusal("protected-mode no\npeer 192.0.2.1:1").contains("needs --secret-file"));
+}
+
+#[test]
+fn only_the_lines_of_a_file_count_as_given() {
+    for (text, expected) in [
+        ("hz 10", ""),
+        ("lost-majority wait", "lost-majority"),
+        ("compression no", "compression"),
+        ("min-replicas-to-write 0", "min-replicas"),
+        ("min-replicas-to-write 3", "min-replicas"),
+        ("appendonly yes", "fsync"),
+        ("cluster-enabled yes", "any-key-database-0"),
+        ("sharded-database 1", "sharded-database"),
+    ] {
+        let config = config(text);
+        let names = SETTINGS.iter().map(|it| it.flag.name);
+        assert_eq!(String::from_iter(names.filter(|it| config.is_given(it))), expected, "{text}");
+    }
 }
 
 #[test]

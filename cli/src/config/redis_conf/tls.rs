@@ -17,7 +17,7 @@ const UNSUPPORTED: [(&str, &str); 3] = [
 ];
 
 /// `port_at` is the directive `tls-port`, unless that is 0.
-pub(super) fn translate(conf: &mut Directives<'_>, port_at: Option<At>) {
+pub(super) fn translate(conf: &mut Directives, port_at: Option<At>) {
     let is_on = port_at.is_some() || conf.flags.has("tls-cert");
     for (name, flag) in [("tls-cert-file", "tls-cert"), ("tls-key-file", "tls-key")] {
         match conf.path(name) {
@@ -53,13 +53,13 @@ pub(super) fn translate(conf: &mut Directives<'_>, port_at: Option<At>) {
     client_certificates(conf, port_at, is_on);
 }
 
-fn client_certificates(conf: &mut Directives<'_>, port_at: Option<At>, is_on: bool) {
+fn client_certificates(conf: &mut Directives, port_at: Option<At>, is_on: bool) {
     let (file, mut folder) = (conf.path("tls-ca-cert-file"), conf.path("tls-ca-cert-dir"));
     let [file_at, folder_at] =
         [&file, &folder].map(|it| it.as_ref().map_or_else(At::default, |it| it.0));
     let default =
         if port_at.is_some() || file.is_some() || folder.is_some() { "yes" } else { "no" };
-    let rules = |args: &[Word]| syntax::one_of(args, &["yes", "no", "optional"]);
+    let rules = |args: &[Word]| syntax::one_of(args, &["yes", "no", "optional", "required"]);
     let (rule_at, rule) = conf.last_or("tls-auth-clients", rules, default);
     let fields = |args: &[Word]| syntax::one_of(args, &["cn", "off"]);
     let (user_at, user) = conf.last_or("tls-auth-clients-user", fields, "off");
@@ -81,7 +81,11 @@ fn client_certificates(conf: &mut Directives<'_>, port_at: Option<At>, is_on: bo
     if rule == "no" && !conf.flags.has("tls-auth-clients") {
         return all.into_iter().for_each(|at| conf.applied(at, "clients need no certificate"));
     }
-    conf.flag(rule_at, "tls-auth-clients", if rule == "yes" { "required" } else { "optional" });
+    conf.flag(
+        rule_at,
+        "tls-auth-clients",
+        if matches!(rule, "yes" | "required") { "required" } else { "optional" },
+    );
     conf.flag(user_at, "tls-client-user", user);
     match (file, folder) {
         _ if conf.flags.has("tls-client-ca") => {

@@ -25,7 +25,7 @@ const SWITCHES: [(&str, Option<&str>, &str); 5] = [
 ];
 
 /// Replaces the effects that the other modules have given to these directives, except errors.
-pub(super) fn mark(conf: &mut Directives<'_>) {
+pub(super) fn mark(conf: &mut Directives) {
     let is_cluster = matches!(last(conf, "cluster-enabled", syntax::yes_no), Some((_, true)));
     // Redis Cluster has only database 0, whatever the file says.
     if let Some((at, count)) = last(conf, "databases", syntax::number)
@@ -64,7 +64,7 @@ pub(super) fn mark(conf: &mut Directives<'_>) {
 
 /// The value that holds, if `parse` accepts it.
 fn last<T>(
-    conf: &Directives<'_>,
+    conf: &Directives,
     name: &str,
     parse: impl Fn(&[Word]) -> Result<T, String>,
 ) -> Option<(At, T)> {
@@ -72,7 +72,7 @@ fn last<T>(
     Some((at, parse(args).ok()?))
 }
 
-fn is_disabled(conf: &Directives<'_>, command: &str) -> bool {
+fn is_disabled(conf: &Directives, command: &str) -> bool {
     let mut names = conf.peek("rename-command").into_iter().filter_map(|(_, args)| args.first());
     names.any(|it| it.eq_ignore_ascii_case(command.as_bytes()))
 }

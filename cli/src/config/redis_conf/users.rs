@@ -12,7 +12,7 @@ use super::files;
 use super::syntax::{self, Word};
 
 /// The value of [`Config::users`].
-pub(super) fn lines(conf: &mut Directives<'_>) -> Vec<String> {
+pub(super) fn lines(conf: &mut Directives) -> Vec<String> {
     let choice = |args: &[Word]| syntax::one_of(args, &["allchannels", "resetchannels"]);
     let (_, channels) = conf.last_or("acl-pubsub-default", choice, "resetchannels");
     let (mut lines, mut names) = (Vec::new(), BTreeSet::new());
@@ -47,12 +47,12 @@ pub(super) fn lines(conf: &mut Directives<'_>) -> Vec<String> {
 }
 
 /// The value of [`Config::users_start_with_channels`].
-pub(super) fn start_with_channels(conf: &Directives<'_>) -> bool {
+pub(super) fn start_with_channels(conf: &Directives) -> bool {
     let value = conf.peek("acl-pubsub-default").pop().and_then(|(_, args)| args.first());
     value.is_some_and(|it| it.eq_ignore_ascii_case(b"allchannels"))
 }
 
-fn remark_on_absent_commands(conf: &mut Directives<'_>, lines: &[String]) {
+fn remark_on_absent_commands(conf: &mut Directives, lines: &[String]) {
     let Some(table) = table(lines) else { return };
     for user in table.iter().filter(|it| it.is_enabled) {
         let names = Vec::from_iter(user.absent_commands().map(String::from_utf8_lossy)).join(", ");
@@ -78,7 +78,7 @@ pub(super) fn is_open(config: &Config) -> bool {
 }
 
 /// `CONFIG REWRITE` leaves a line for the default user, which hides a later change of `requirepass`.
-pub(super) fn remark_on_requirepass(conf: &mut Directives<'_>, config: &Config) {
+pub(super) fn remark_on_requirepass(conf: &mut Directives, config: &Config) {
     let Some(password) = &config.requirepass else { return };
     let hash = PasswordHash::of(password.as_bytes());
     let is_hidden = table(&config.users).is_some_and(|table| {
@@ -147,7 +147,7 @@ fn user_line(args: &[Word], channels: &str) -> Result<(String, String), String> 
 }
 
 /// The value of [`Config::disabled_commands`].
-pub(super) fn disabled_commands(conf: &mut Directives<'_>) -> Vec<String> {
+pub(super) fn disabled_commands(conf: &mut Directives) -> Vec<String> {
     let mut names = conf.all("rename-command", disabled_command);
     let choice = |args: &[Word]| syntax::one_of(args, &["yes", "no", "local"]);
     if let Some((at, "no" | "local")) = conf.last("enable-debug-command", choice) {

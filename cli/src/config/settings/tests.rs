@@ -403,6 +403,7 @@ fn the_settings_file_of_the_package_is_valid() {
     let shipped = settings("", Some(file)).unwrap().config;
     let default = Config {
         leave_timeout: shipped.leave_timeout,
+        marks: shipped.marks.clone(),
         data_dir: Some("/var/lib/hoard/data".into()),
         ..Config::default()
     };

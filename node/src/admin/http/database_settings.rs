@@ -96,17 +96,18 @@ async fn apply(
         metadata::distribute_map(&core.control).await;
     }
     let others = [
-        wanted.noeviction.map(ClusterSetting::NoEvictionDatabases),
-        wanted.divides.map(ClusterSetting::DividePlainMulti),
+        wanted.noeviction.map(|it| ("noeviction-databases", it.to_string())),
+        wanted.divides.map(|it| ("divide-plain-multi", if it { "yes" } else { "no" }.to_owned())),
     ];
-    for setting in others.into_iter().flatten() {
+    for (name, value) in others.into_iter().flatten() {
+        let setting = ClusterSetting::parse(name, value.as_bytes()).and_then(Result::ok);
+        let setting = setting.expect("a valid value of a setting of the cluster");
         // A protection that is stored may not have reached all members yet.
-        if setting.protects() || !ClusterSetting::current(&core.control).contains(&setting) {
+        if setting.protects() || !setting.is_stored_in(&*settings::known_map(core)?) {
             settings::check_feature(&map, Feature::DatabaseSettings)?;
-            let failure =
-                |error| (StatusCode::SERVICE_UNAVAILABLE, format!("{}: {error}", setting.name()));
+            let failure = |error| (StatusCode::SERVICE_UNAVAILABLE, format!("{name}: {error}"));
             setting.store(&core.control).await.map_err(failure)?;
-            record(core, setting.name(), &setting.value());
+            record(core, name, &value);
         }
     }
     Ok("the settings are in force".to_owned())

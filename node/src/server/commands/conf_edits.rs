@@ -27,7 +27,6 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Applies the edits of a node that has become a member. After a short wait, this continues in the background.
 pub(crate) async fn apply(core: &Arc<ServerContext>) {
     if core.shared.config.replaces_redis {
-        warn_of_fixed_settings(core);
         record_after(core, apply_all(Arc::clone(core))).await;
     }
 }
@@ -95,7 +94,7 @@ async fn retry_of(core: &ServerContext, mode: PersistenceMode) -> Option<Persist
     None
 }
 
-/// Commits an edit of `min-replicas-to-write`. Before version 3, [`warn_of_fixed_settings`] reports it.
+/// Commits an edit of `min-replicas-to-write`. Before version 3, it only causes a warning.
 async fn commit_minimum(core: &ServerContext) -> Result<(), ChangeError> {
     let Some(replicas_min) = edited_minimum(core) else { return Ok(()) };
     let plan = |map: Arc<ClusterMap>| {
@@ -137,27 +136,4 @@ pub(super) async fn commit_users(core: &ServerContext) -> Result<(), ChangeError
     refresh_users(core);
     info!("the edited users and passwords of the configuration file are applied");
     Ok(())
-}
-
-/// Replicas and their files depend on these settings, so a running cluster cannot change them.
-fn warn_of_fixed_settings(core: &ServerContext) {
-    let Some(map) = core.shared.cluster_map.newest() else { return };
-    let (own, cluster) = (&core.shared.config, map.settings);
-    let will_apply = edited_minimum(core).is_some() && map.versions.allows(Feature::ReplicaChanges);
-    if own.replicas_min != map.replica_counts().replicas_min && !will_apply {
-        warn!(
-            "the cluster keeps another min-replicas-to-write than the configuration file; `hoard replicas` changes it"
-        );
-    }
-    for (directive, differs) in [
-        ("proto-max-bulk-len", own.value_bytes_max != cluster.value_bytes_max as usize),
-        ("cluster-enabled", own.any_key_database_0 != cluster.any_key_database_0),
-    ] {
-        if differs {
-            warn!(
-                directive,
-                "the cluster keeps another value than the configuration file; to change it, restore a backup into a new cluster"
-            );
-        }
-    }
 }

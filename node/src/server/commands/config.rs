@@ -1,7 +1,7 @@
 //! `CONFIG …`: reads the settings, and changes those that can be changed at run time.
 //!
 //! Most come from their declarations in `config/table.rs`. This file has those whose value is elsewhere: in a part of the
-//! server, in the cluster map, or nowhere, because they only describe this server in the terms of Redis.
+//! server, or nowhere, because they only describe this server in the terms of Redis.
 
 use scatterhoard_api::EventKind;
 use scatterhoard_command::acl::HIDDEN;
@@ -9,15 +9,18 @@ use scatterhoard_command::{CommandError, ConfigCommand, Glob};
 use scatterhoard_replication::copy::SNAPSHOT_PAUSE_MIN;
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Database, PersistenceMode};
+use scatterhoard_store::Policy;
 
 use super::{ConnectionState, persistence};
 use crate::clock::WallClock as _;
-use crate::config::{self, Setter};
+use crate::config::{self, Config, SETTINGS, Scope, Setter, Setting, TextKind, UnusedSetting};
 use crate::control::cluster_settings::ClusterSetting;
+use crate::control::compression_mode;
+use crate::control::shared_policy;
 use crate::origin::Origin;
 use crate::runtime_config::save_rules::SaveRules;
 use crate::runtime_config::{
-    PERSISTENCE_ADVICE, SettingError, encoding_limits, parse_integer, parse_output_limit,
+    PERSISTENCE_ADVICE, SettingError, parse_bytes, parse_integer, parse_output_limit,
 };
 use crate::server::context::ServerContext;
 
@@ -30,6 +33,9 @@ struct Changes {
     /// Stored first, because that can fail.
     cluster: Vec<ClusterSetting>,
     local: Vec<Change>,
+    policy: Option<Policy>,
+    /// A lower `maxmemory` follows the policy, and a higher one precedes it. So the state between them evicts nothing more.
+    lower_limit: Option<Change>,
 }
 
 /// A setting that `CONFIG SET` passes to the part of the server that holds it.
@@ -134,40 +140,9 @@ impl ConnectionState {
         reply: &mut Encoder<'_>,
     ) {
         match command {
-            ConfigCommand::Get { patterns } => {
-                let mut settings = settings(&self.core, self.origin);
-                settings.retain(|(name, _)| matches_any(name, &patterns));
-                if self.core.shared.config.data_dir.is_none() {
-                    settings.retain(|(name, _)| !["appendfsync", "dir"].contains(name));
-                }
-                if let Some((_, value)) = settings.iter_mut().find(|it| it.0 == "maxmemory-policy")
-                {
-                    *value = self.core.shared.reported_policy(self.resolved_database()).to_string();
-                }
-                reply.map(settings.len());
-                reply.bulks(settings.iter().flat_map(|(name, value)| [*name, value]));
-            }
+            ConfigCommand::Get { patterns } => self.put_settings(&patterns, reply),
             ConfigCommand::Set { settings } => match self.parse_settings(&settings) {
-                Ok(parsed) => {
-                    for setting in parsed.cluster {
-                        if let Err(error) = Box::pin(setting.store(&self.core.control)).await {
-                            return self.put_error_text(reply, &failure(setting.name(), error));
-                        }
-                    }
-                    if let Some((_, password)) =
-                        settings.iter().find(|it| it.0.eq_ignore_ascii_case(b"requirepass"))
-                        && self.core.shared.users.has_shared_default_passwords()
-                        && let Err(error) = self.set_default_password(password).await
-                    {
-                        return self.put_acl_error(reply, &error);
-                    }
-                    parsed.local.into_iter().for_each(|change| change(self));
-                    self.record_change(&settings);
-                    self.core.partitions.apply_settings();
-                    // Other nodes need the memory limit of this node.
-                    self.core.control.publish_meta();
-                    reply.ok();
-                }
+                Ok(parsed) => self.apply_changes(parsed, &settings, reply).await,
                 Err(text) => self.put_error_text(reply, &text),
             },
             ConfigCommand::ResetStat => {
@@ -186,6 +161,58 @@ impl ConnectionState {
         }
     }
 
+    fn put_settings(&self, patterns: &[Glob<'_>], reply: &mut Encoder<'_>) {
+        let mut settings = settings(&self.core, self.origin);
+        settings.retain(|(name, _)| matches_any(name, patterns));
+        if self.core.shared.config.data_dir.is_none() {
+            settings.retain(|(name, _)| !["appendfsync", "dir"].contains(name));
+        }
+        if let Some((_, value)) = settings.iter_mut().find(|it| it.0 == "maxmemory-policy") {
+            *value = self.core.shared.reported_policy(self.resolved_database()).to_string();
+        }
+        reply.map(settings.len());
+        reply.bulks(settings.iter().flat_map(|(name, value)| [*name, value]));
+    }
+
+    async fn apply_changes(
+        &mut self,
+        parsed: Changes,
+        settings: &[(&[u8], &[u8])],
+        reply: &mut Encoder<'_>,
+    ) {
+        if parsed.policy.is_some()
+            && self.origin == Origin::AnyKey
+            && !Box::pin(shared_policy::wait_for_admission(&self.core.control)).await
+        {
+            return self.put_error(reply, &CommandError::Loading);
+        }
+        for setting in parsed.cluster {
+            if let Err(error) = Box::pin(setting.store(&self.core.control)).await {
+                return self.put_error_text(reply, &failure(setting.name(), error));
+            }
+        }
+        if let Some((_, password)) =
+            settings.iter().find(|it| it.0.eq_ignore_ascii_case(b"requirepass"))
+            && self.core.shared.users.has_shared_default_passwords()
+            && let Err(error) = self.set_default_password(password).await
+        {
+            return self.put_acl_error(reply, &error);
+        }
+        parsed.local.into_iter().for_each(|change| change(self));
+        if let Some(policy) = parsed.policy {
+            Box::pin(self.set_policy(policy)).await;
+        }
+        parsed.lower_limit.into_iter().for_each(|change| change(self));
+        self.record_change(settings);
+        self.core.partitions.apply_settings();
+        // Other nodes need the memory limit of this node.
+        self.core.control.publish_meta();
+        if settings.iter().any(|it| it.0.eq_ignore_ascii_case(compression_mode::NAME.as_bytes())) {
+            Box::pin(compression_mode::save(&self.core.control)).await;
+        }
+        reply.ok();
+    }
+
     /// Parses all settings, or returns the error of one of them. A setting that cannot be changed is accepted
     /// if it has the given value already.
     fn parse_settings(&self, pairs: &[(&[u8], &[u8])]) -> Result<Changes, String> {
@@ -194,30 +221,45 @@ impl ConnectionState {
         for &(name, value) in pairs {
             let original = String::from_utf8_lossy(name);
             let name = original.to_ascii_lowercase();
-            let Some((_, current)) = known.iter().find(|(known, _)| *known == name) else {
-                let shown: String = original.chars().take(128).collect();
-                return Err(format!(
-                    "Unknown option or number of arguments for CONFIG SET - '{shown}'"
-                ));
-            };
             if let Some(setting) = ClusterSetting::parse(&name, value) {
                 parsed.cluster.push(setting.map_err(|error| failure(&name, error))?);
                 continue;
             }
+            let current = known.iter().find(|it| it.0 == name).map(|it| it.1.as_bytes());
+            let is_unchanged = current.is_some_and(|it| it.eq_ignore_ascii_case(value));
             match parse_change(&self.core, &name, value) {
+                Some(Ok(_)) if name == "maxmemory-policy" => {
+                    parsed.policy = String::from_utf8_lossy(value).parse().ok();
+                }
+                Some(Ok(change)) if name == "maxmemory" && is_lower_limit(&self.core, value) => {
+                    parsed.lower_limit = Some(change);
+                }
                 Some(Ok(change)) => parsed.local.push(change),
+                None | Some(Err(SettingError::NoEffect(_))) if is_unchanged => {}
                 Some(Err(error)) => return Err(failure(&name, error)),
-                None if current.as_bytes().eq_ignore_ascii_case(value) => {}
-                None => return Err(failure(&name, immutable_reason(&name))),
+                None if current.is_some() => return Err(failure(&name, immutable_reason(&name))),
+                None => {
+                    let shown: String = original.chars().take(128).collect();
+                    return Err(format!(
+                        "Unknown option or number of arguments for CONFIG SET - '{shown}'"
+                    ));
+                }
             }
         }
         Ok(parsed)
     }
 
+    async fn set_policy(&self, policy: Policy) {
+        match self.origin {
+            Origin::AnyKey => shared_policy::set_everywhere(&self.core.control, policy).await,
+            Origin::Cluster | Origin::Peer => shared_policy::set_here(&self.core.control, policy),
+        }
+    }
+
     fn record_change(&self, pairs: &[(&[u8], &[u8])]) {
         for (name, value) in pairs {
             let name = String::from_utf8_lossy(name).to_ascii_lowercase();
-            if encoding_limits::all().any(|(ignored, _)| ignored == name) {
+            if UnusedSetting::parse(&name, value).is_some() {
                 continue;
             }
             let value = match name.as_str() {
@@ -234,6 +276,11 @@ impl ConnectionState {
     }
 }
 
+fn is_lower_limit(core: &ServerContext, text: &[u8]) -> bool {
+    let current = core.shared.settings.maxmemory();
+    parse_bytes(text).is_ok_and(|bytes| bytes > 0 && (current == 0 || bytes < current))
+}
+
 fn failure(name: &str, reason: impl std::fmt::Display) -> String {
     format!("CONFIG SET failed (possibly related to argument '{name}') - {reason}")
 }
@@ -244,8 +291,9 @@ fn parse_change(
     name: &str,
     text: &[u8],
 ) -> Option<Result<Change, SettingError>> {
+    let name = Setting::named(name).and_then(|it| it.names().next()).unwrap_or(name);
     if let Some((_, declared)) = config::parameters().find(|(known, _)| *known == name) {
-        let Setter { parse, cell } = declared.set?;
+        let Setter { parse, cell } = declared.set;
         let store =
             |bits| -> Change { Box::new(move |state| cell(&state.core.shared.settings).set(bits)) };
         return Some(parse(text).map(store));
@@ -253,8 +301,9 @@ fn parse_change(
     if let Some(delegated) = DELEGATED.iter().find(|it| it.name == name) {
         return Some((delegated.parse)(core, text));
     }
-    let ignore = |()| -> Change { Box::new(|_| {}) };
-    Some(encoding_limits::check(name, text)?.map(ignore))
+    let store =
+        |it| -> Change { Box::new(move |state| state.core.shared.settings.unused.store(it)) };
+    Some(UnusedSetting::parse(name, text)?.map(store))
 }
 
 fn matches_any(name: &str, patterns: &[Glob<'_>]) -> bool {
@@ -262,27 +311,55 @@ fn matches_any(name: &str, patterns: &[Glob<'_>]) -> bool {
 }
 
 /// Reason why a setting cannot be changed. The default text is that of Redis.
-fn immutable_reason(name: &str) -> &'static str {
-    match name {
+fn immutable_reason(name: &str) -> String {
+    if let Some(Scope::Creation(Some(command))) = Setting::named(name).map(|it| it.scope) {
+        return format!("can't set immutable config; use `{command}`");
+    }
+    let reason = match name {
         "appendonly" | "appendfsync" => PERSISTENCE_ADVICE,
         "dir" => "a node gets its folder from --data-dir; see also `hoard persistence`",
         _ => "can't set immutable config",
-    }
+    };
+    reason.to_owned()
 }
 
 /// All settings under their names in Redis, with the values that apply to this node.
 fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)> {
-    let (config, live) = (&core.shared.config, &core.shared.settings);
+    let live = &core.shared.settings;
     let mut all = descriptions(core, origin);
     all.extend(addresses(core, origin));
     all.extend(disk_settings(core));
     all.extend(redis_file_names(core));
-    all.extend(config::parameters().map(|(name, it)| (name, (it.get)(config, live))));
+    all.extend(config::parameters().map(|(name, it)| (name, (it.get)(live))));
     all.extend(DELEGATED.iter().map(|it| (it.name, (it.get)(core))));
-    all.extend(ClusterSetting::current(&core.control).map(|it| (it.name(), it.value())));
+    all.extend(absent_protections(&core.shared.config));
+    add_declared(core, &mut all);
     all.sort_by_key(|&(name, _)| sort_key(name));
-    all.extend(encoding_limits::all().map(|(name, value)| (name, value.to_owned())));
+    all.extend(live.unused.all());
     all
+}
+
+/// Adds the missing names of the settings with a flag. A value that the list has under another name is the current one.
+fn add_declared(core: &ServerContext, all: &mut Vec<(&'static str, String)>) {
+    let cluster = core.shared.cluster_map.newest().map(|map| Config::of_cluster(&map));
+    for setting in SETTINGS.iter().filter(|it| it.kind() != TextKind::Secret) {
+        let source = cluster.as_ref().filter(|_| !matches!(setting.scope, Scope::Node));
+        let value = match all.iter().position(|it| setting.names().any(|name| name == it.0)) {
+            Some(index) => all.swap_remove(index).1,
+            None => (setting.show_in_redis)(source.unwrap_or(&core.shared.config)),
+        };
+        all.extend(setting.names().map(|name| (name, value.clone())));
+    }
+}
+
+/// The settings that are on by default, but lack the file that they need.
+fn absent_protections(config: &Config) -> impl Iterator<Item = (&'static str, String)> {
+    let names = [
+        config.data_dir.is_none().then_some(("fsync", "off")),
+        config.secret.is_none().then_some(("peer-tls", "no")),
+        (!config.has_client_authorities()).then_some(("tls-auth-clients", "no")),
+    ];
+    names.into_iter().flatten().map(|(name, value)| (name, value.to_owned()))
 }
 
 /// Replies are in alphabetical order, except that a few settings follow a related one.
@@ -368,7 +445,6 @@ fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Stri
     let timers = map.as_ref().map(|map| map.settings).unwrap_or_default();
     let sharded = map.and_then(|map| map.any_key_number(Database::ZERO));
     vec![
-        ("any-key-database-0", timers.any_key_database_0.name().to_owned()),
         ("cluster-allow-reads-when-down", "no".to_owned()),
         ("cluster-announce-ip", advertised.ip().to_string()),
         ("cluster-announce-port", advertised.port().to_string()),
@@ -379,7 +455,7 @@ fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Stri
         ("databases", if cluster { 1 } else { Database::COUNT }.to_string()),
         ("io-threads", "1".to_owned()),
         ("min-replicas-to-write", timers.replicas_min.saturating_sub(1).to_string()),
-        ("proto-max-bulk-len", core.shared.value_bytes_max().to_string()),
+        ("name", core.shared.name.to_string()),
         ("sharded-database", sharded.map(|it| it.to_string()).unwrap_or_default()),
     ]
 }
