@@ -52,7 +52,7 @@ const VALUES: &[(&str, &str, &str)] = &[
     ("near-max-staleness", "1S", "1000"),
     ("activedefrag", "No", "no"),
     ("compression", "Dictionary", "dictionary"),
-    ("noeviction-databases", "2,0", "0,2"),
+    ("noeviction-databases", "2,1", "1,2"),
     ("lost-majority", "CONTINUE", "continue"),
     ("sharded-database", "3", "3"),
     ("divide-plain-multi", "Yes", "yes"),
