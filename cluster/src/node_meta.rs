@@ -87,6 +87,8 @@ pub struct MemoryAdvert {
     pub saved_bytes: u64,
     /// The part of `used_bytes` in protected databases, rounded down.
     pub protected_bytes: u64,
+    /// The number of its eviction policy. `None` before cluster version 5.
+    pub policy: Option<u8>,
 }
 
 impl MemoryAdvert {
@@ -192,12 +194,15 @@ impl NodeMeta {
                     saved_percent,
                     saved_bytes,
                     protected_bytes,
+                    policy,
                 } = self.memory;
                 let text = format!("{used_bytes} {limit_bytes} {}", u8::from(evicts));
-                if self.memory.has_compression() || protected_bytes > 0 {
-                    format!("{text} {compression} {saved_percent} {saved_bytes} {protected_bytes}")
-                } else {
-                    text
+                let more = format!("{compression} {saved_percent} {saved_bytes} {protected_bytes}");
+                let has_more = self.memory.has_compression() || protected_bytes > 0;
+                match policy {
+                    Some(policy) => format!("{text} {more} {policy}"),
+                    None if has_more => format!("{text} {more}"),
+                    None => text,
                 }
             }
             MetaKey::State => match self.state {
@@ -288,6 +293,7 @@ fn parse_memory(text: &str) -> Option<MemoryAdvert> {
         saved_percent: next(&mut parts).unwrap_or(0),
         saved_bytes: next(&mut parts).unwrap_or(0),
         protected_bytes: next(&mut parts).unwrap_or(0),
+        policy: next(&mut parts),
     })
 }
 
@@ -379,6 +385,8 @@ mod tests {
         meta.slow_since_ms = Some(1_760_000_000_000);
         meta.links = [9, 10, 255].map(NodeId::new).into_iter().zip(LinkFault::ALL).collect();
         assert_eq!(meta.text(MetaKey::Links), "9:b a:r ff:u");
+        meta.memory = MemoryAdvert { policy: Some(7), ..MemoryAdvert::default() };
+        assert_eq!(meta.text(MetaKey::Memory), "0 0 0 0 0 0 0 7");
         assert_eq!(read(&write(&meta)), Some(meta));
     }
 

@@ -91,6 +91,11 @@ impl FollowerPressure {
         self.0.is_full.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn full_followers(&self) -> Vec<ReplicaId> {
+        let reports = self.0.reports.lock();
+        reports.iter().filter(|(_, (_, it))| it.pressure.is_full).map(|(&id, _)| id).collect()
+    }
+
     /// The largest shortage of all followers.
     pub(crate) fn excess_bytes(&self) -> u64 {
         let evicted_at = self.0.evicted_index.load(Ordering::Relaxed);

@@ -10,6 +10,7 @@ use tracing::warn;
 use crate::admin::context::AdminContext;
 use crate::admin::events::{MemberStatus, Observation, PartitionStatus};
 use crate::admin::mode;
+use crate::admin::problems;
 use crate::admin::readiness;
 use crate::admin::startup;
 use crate::admin::status;
@@ -41,18 +42,15 @@ async fn observe_leaders(core: &AdminContext) {
 
 async fn observe_periodically(core: &AdminContext) {
     let mut swapped_ports = None;
+    let mut policies = None;
     loop {
         let (now, wall) = (Instant::now(), core.shared.wall.now());
         if let Some(map) = core.member_map() {
             readiness::observe(core, &map);
             startup::observe(core);
             hit_ratio::update(&core.partitions, &map);
-            let before = std::mem::replace(&mut swapped_ports, mode::swapped_ports(&map));
-            if let Some(warning) = &swapped_ports
-                && swapped_ports != before
-            {
-                warn!("{warning}");
-            }
+            warn_if_new(&mut swapped_ports, mode::swapped_ports(&map));
+            warn_if_new(&mut policies, problems::differing_policies(core, &map));
             core.events.observe(observe(core, &map), wall);
             core.events.observe_summary(&status::summary(core, &map), wall);
         }
@@ -63,6 +61,15 @@ async fn observe_periodically(core: &AdminContext) {
             () = core.shared.tick(INTERVAL) => {}
         }
     }
+}
+
+fn warn_if_new(last: &mut Option<String>, current: Option<String>) {
+    if let Some(warning) = &current
+        && current != *last
+    {
+        warn!("{warning}");
+    }
+    *last = current;
 }
 
 fn observe(core: &AdminContext, map: &ClusterMap) -> Observation {

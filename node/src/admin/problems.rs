@@ -6,6 +6,7 @@
 mod completeness;
 mod kind;
 mod members;
+mod memory;
 mod own;
 mod serving;
 mod summary;
@@ -18,6 +19,7 @@ use scatterhoard_ring::{GroupId, NodeId};
 
 pub(super) use self::completeness::leaving_members;
 use self::kind::Kind;
+pub(super) use self::memory::differing_policies;
 pub(super) use self::summary::Facts;
 use crate::admin::context::AdminContext;
 use crate::admin::persistence;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
 use scatterhoard_replication::ProposeError;
-use scatterhoard_ring::{ChangeError, ClusterMap, Database, Generation, MapChange, NodeId};
+use scatterhoard_ring::{ChangeError, ClusterMap, Database, Generation, MapChange, Member, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
@@ -64,13 +64,28 @@ pub(crate) async fn distribute_map(core: &ControlContext) -> bool {
 
 /// Sends a request to all other responsive members. Returns the responses that arrive in time.
 pub(crate) async fn broadcast<R: Request>(core: &ControlContext, request: &R) -> Vec<R::Response> {
+    let mut members = other_members(core);
+    members.retain(|it| !core.shared.peers.is_unresponsive(it.node));
+    call_each(core, &members, request).await.into_iter().flatten().collect()
+}
+
+/// All members except this node.
+pub(crate) fn other_members(core: &ControlContext) -> Vec<Member> {
     let Some(map) = core.shared.cluster_map.newest() else { return Vec::new() };
-    let is_other = |node| node != core.shared.node && !core.shared.peers.is_unresponsive(node);
+    map.members.values().filter(|it| it.node != core.shared.node).cloned().collect()
+}
+
+/// Sends a request to these members at once. Returns the response of each, if it arrives in time.
+pub(super) async fn call_each<R: Request>(
+    core: &ControlContext,
+    members: &[Member],
+    request: &R,
+) -> Vec<Option<R::Response>> {
     let request = Encoded::new(request);
-    let calls = map.members.values().filter(|member| is_other(member.node)).map(|member| {
+    let calls = members.iter().map(|member| {
         request.call(&core.shared.peers, member_target(member), Instant::now() + TIMEOUT)
     });
-    join_all(calls).await.into_iter().flatten().collect()
+    join_all(calls).await.into_iter().map(Result::ok).collect()
 }
 
 /// Sends a request to the controller's leader, with retries, and adopts its cluster map.

@@ -23,6 +23,7 @@ use crate::control::recovery::answer::{self, FinalsRequest, FolderRequest};
 use crate::control::recovery::positions::{PositionsRequest, PositionsResponse};
 use crate::control::recovery::{ballot, ended, retire, without_map};
 use crate::control::reshape;
+use crate::control::shared_policy;
 use crate::invalidation::near_cache;
 use crate::invalidation::tracking::relay;
 use crate::partition::eviction::demand;
@@ -200,6 +201,9 @@ impl PeerService {
             RequestKind::Evict => {
                 request.answer(|it| demand::handle_request(&core.partitions, from, &it))
             }
+            RequestKind::SetPolicy => request.handle_later(tasks, |it, reply| async move {
+                reply.respond(shared_policy::handle_request(&core.control, it).await);
+            }),
             RequestKind::Keyspace => {
                 request.answer_later(tasks, |it| async move { keyspace::serve(&core, it).await })
             }

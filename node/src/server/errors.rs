@@ -8,7 +8,7 @@ use scatterhoard_resp::Encoder;
 use scatterhoard_ring::{Feature, Slot};
 
 use crate::outcome::{ErrorKind, ReplyKind};
-use crate::partition::admission::Rejection;
+use crate::partition::admission::{FullMembers, Rejection};
 use crate::server::buffer::BudgetExceeded;
 
 const NOT_DIVIDED: &str = "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an \
@@ -42,7 +42,7 @@ pub(crate) enum ErrorReply {
     /// The partition has fewer replicas than the cluster requires. No effect.
     TooFewReplicas,
     /// Memory is full and nothing may be evicted. No effect.
-    OutOfMemory,
+    OutOfMemory(FullMembers),
     /// Too few disks of the partition could take the write. No effect.
     Disk(DiskProblem),
     /// The cluster version does not allow the feature yet. No effect.
@@ -67,7 +67,7 @@ impl From<Rejection> for ErrorReply {
             Rejection::Busy => Self::Busy,
             Rejection::TooFewReplicas => Self::TooFewReplicas,
             Rejection::Disk(problem) => Self::Disk(problem),
-            Rejection::OutOfMemory => Self::OutOfMemory,
+            Rejection::OutOfMemory(members) => Self::OutOfMemory(members),
             Rejection::NeedsUpgrade(feature) => Self::NeedsUpgrade(feature),
         }
     }
@@ -80,7 +80,7 @@ impl ErrorReply {
             Self::ClusterDown => ErrorKind::Unavailable,
             Self::Busy => ErrorKind::Busy,
             Self::TooFewReplicas | Self::Disk(_) => ErrorKind::TooFewReplicas,
-            Self::OutOfMemory => ErrorKind::OutOfMemory,
+            Self::OutOfMemory(_) => ErrorKind::OutOfMemory,
             Self::InDoubt => ErrorKind::InDoubt,
             Self::CrossSlot
             | Self::NotDivided
@@ -91,6 +91,15 @@ impl ErrorReply {
             | Self::WriteTooBig
             | Self::NoClientMemory => ErrorKind::Other,
         })
+    }
+}
+
+/// Begins with the text of Redis, because clients match it.
+fn put_out_of_memory(out: &mut Encoder<'_>, FullMembers(names): &FullMembers) {
+    const TEXT: &str = "command not allowed when used memory > 'maxmemory'.";
+    match names.is_empty() {
+        true => out.error("OOM", TEXT),
+        false => out.error("OOM", format_args!("{TEXT} Memory is full on {}.", names.join(", "))),
     }
 }
 
@@ -123,9 +132,7 @@ pub(crate) fn put_error_reply(out: &mut Encoder<'_>, error: &ErrorReply) {
                 format_args!("the disks of this partition {cause}. See `hoard status`"),
             );
         }
-        ErrorReply::OutOfMemory => {
-            out.error("OOM", "command not allowed when used memory > 'maxmemory'.");
-        }
+        ErrorReply::OutOfMemory(members) => put_out_of_memory(out, members),
         ErrorReply::NeedsUpgrade(feature) => {
             let (name, version) = (feature.name(), feature.version());
             out.error(

@@ -2,10 +2,12 @@
 //! releases.
 
 use scatterhoard_recorded::{Transcript, Variants, kinds_in, of_all_releases};
+use scatterhoard_store::Policy;
 use scatterhoard_wire::{decode, encode};
 use serde_json::{Value, json};
 
 use crate::admin::status::PartitionReport;
+use crate::control::shared_policy::{self, PolicyRequest, Stamp};
 use crate::partition::eviction::demand::{EvictRequest, EvictResponse};
 use crate::peer::kind::RequestKind;
 use crate::server::clients::message::{ClientsRequest, ClientsResponse};
@@ -89,6 +91,20 @@ fn messages_for_evictions_are_those_of_0_1_1() {
     let responses = json!([{"samples": [[4, {"keys_count": 5, "bytes": 300, "scores": [6, 7]}]]}]);
     transcript.check_serde::<EvictResponse>("responses", &mut variants, responses);
     variants.assert_complete();
+}
+
+#[test]
+fn messages_for_policies_are_those_of_0_1_4() {
+    let mut transcript = Transcript::open("0.1.4/eviction.txt");
+    let mut variants = Variants::default();
+    let stamp = json!({"time_ms": 300, "node": 7});
+    let requests = json!([{"stamp": stamp, "policy": 2, "age_ms": 9}]);
+    transcript.check_serde::<PolicyRequest>("requests", &mut variants, requests);
+    transcript.check_serde::<Stamp>("responses", &mut variants, json!([stamp]));
+    let numbers = transcript.block("policies");
+    for policy in Policy::ALL {
+        numbers.check_bytes(policy.name(), &[shared_policy::number_of(policy)]);
+    }
 }
 
 /// A build may add fields.

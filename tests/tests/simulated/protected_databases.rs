@@ -8,6 +8,7 @@ use scatterhoard_tests::sim::{Cluster, Connection};
 
 use super::databases::{connect, leader_of, send};
 use super::eviction::{LIMIT_BYTES, keys_count, used_bytes, wait_below_limit, write, write_slowly};
+use super::shared_policy::set_own_policy;
 
 const SECOND: Duration = Duration::from_secs(1);
 const PROTECT: &str = "CONFIG SET noeviction-databases 1";
@@ -86,7 +87,7 @@ fn no_protected_key_is_evicted_for_a_stalled_partition() {
     let leader = leader_of(&mut cluster, 1);
     // First, or the other leaders would evict for the new limit.
     for node in (1..=3).filter(|&it| it != leader) {
-        assert_eq!(send(&mut cluster, (node, 0), "CONFIG SET maxmemory-policy noeviction"), "OK");
+        set_own_policy(&mut cluster, node, "noeviction");
     }
     assert_eq!(send(&mut cluster, (leader, 0), "CONFIG SET maxmemory 1500kb"), "OK");
     cluster.wait(5 * SECOND);

@@ -39,6 +39,8 @@ pub(super) enum Kind {
     Compression,
     NoRoom,
     ProtectedMemory,
+    DifferingPolicies,
+    LowerMaxmemory,
     NodeLeaving,
     MemberLeaving,
     MissingMembers,
@@ -69,6 +71,7 @@ impl Kind {
         const JOIN: Option<&str> = Some("hoard node --join ADDRESS");
         const WAIT: Option<&str> = Some("hoard ready --wait 10m");
         const MAXMEMORY: Option<&str> = Some("redis-cli -p PORT config set maxmemory BYTES");
+        const POLICY: Option<&str> = Some("redis-cli -p ANY_KEY_PORT config set maxmemory-policy POLICY");
         match self {
             Self::NotMember                       => (Fail,    &[Node, Cluster], None),
             Self::Loading | Self::HeldWrites      => (Fail,    &[Node, Cluster], WAIT),
@@ -89,7 +92,9 @@ impl Kind {
             | Self::FailedReplica                 => (Served,  &[Cluster],       STATUS),
             Self::Incomplete                      => (Served,  &[Cluster],       Some("hoard ready --wait 60s")),
             Self::NoRoom | Self::MissingMembers   => (Served,  &[],              JOIN),
-            Self::ProtectedMemory                 => (Served,  &[],              MAXMEMORY),
+            Self::DifferingPolicies               => (Served,  &[],              POLICY),
+            Self::ProtectedMemory
+            | Self::LowerMaxmemory                => (Served,  &[],              MAXMEMORY),
             Self::Compression                     => (Served,  &[],              Some("hoard compression")),
             Self::Queue                           => (Served,  &[],              Some("hoard queues")),
             Self::FailedDump                      => (Served,  &[],              Some("redis-cli -p PORT save")),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use scatterhoard_cluster::LinkFault;
 use scatterhoard_ring::{ClusterMap, MemberState, NodeId, PersistenceMode};
 
-use super::{Kind, Problems};
+use super::{Kind, Problems, memory};
 use crate::admin::context::AdminContext;
 use crate::admin::{links, mode, risks, status};
 use crate::clock::WallClock as _;
@@ -31,6 +31,8 @@ pub(super) fn check(
     problems.extend(Kind::Incomplete, describe(LinkFault::Recovering));
     problems.extend(Kind::SwappedPorts, mode::swapped_ports(map));
     problems.extend(Kind::TimeAhead, time_ahead(core, map));
+    problems.extend(Kind::DifferingPolicies, memory::differing_policies(core, map));
+    problems.extend(Kind::LowerMaxmemory, memory::lower_limits(core, map));
     let protected = 100 * core.partitions.memory.protected_bytes();
     if let Some(percent @ PROTECTED_PERCENT_MAX..) =
         protected.checked_div(core.shared.settings.maxmemory())

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use scatterhoard_ring::{ClusterMap, GroupId};
 
-use super::{Kind, Problems, serving};
+use super::{Kind, Problems, names, serving};
 use crate::admin::context::AdminContext;
 use crate::admin::{risks, status};
 use crate::partition::Partition;
-use crate::partition::admission::Rejection;
+use crate::partition::admission::{FullMembers, Rejection};
 
 /// Lag of a follower that is worth a warning. Bursts of writes cause shorter ones.
 const LAG_MIN: Duration = Duration::from_secs(2);
@@ -73,20 +73,22 @@ fn check_led_partitions(core: &AdminContext, map: &ClusterMap, problems: &mut Pr
 
 /// The reason why a leader here rejects writes, unless each member knows it anyway. The checks are those of a real
 /// write, so the status cannot miss one.
-fn rejection(core: &AdminContext, map: &ClusterMap, partition: &Partition) -> Option<&'static str> {
+fn rejection(core: &AdminContext, map: &ClusterMap, partition: &Partition) -> Option<String> {
     if core.partitions.routing.load().server_of(partition.id).is_none() {
-        return Some("rejects requests: its leader reaches no quorum");
+        return Some("rejects requests: its leader reaches no quorum".into());
     }
     match partition.check_queue().and_then(|()| partition.check_resources(|| true)).err()? {
-        Rejection::Busy => Some("rejects writes: a long script runs; SCRIPT KILL stops it"),
+        Rejection::Busy => Some("rejects writes: a long script runs; SCRIPT KILL stops it".into()),
         Rejection::TooFewReplicas => {
             let is_known = map.holds_writes(GroupId::Partition(partition.id))
                 || serving::too_few_members(map).is_some();
-            (!is_known).then_some("rejects writes: it has too few replicas")
+            (!is_known).then(|| "rejects writes: it has too few replicas".into())
         }
-        Rejection::OutOfMemory => serving::full_members(core, map, partition.id)
-            .is_empty()
-            .then_some("rejects writes that need memory: the memory limit of a replica is reached"),
+        Rejection::OutOfMemory(FullMembers(full)) => {
+            let members = if full.is_empty() { "a replica".to_owned() } else { names(&full) };
+            let is_known = !serving::full_members(core, map, partition.id).is_empty();
+            (!is_known).then(|| serving::full_state(&members))
+        }
         // The report of the data folder has the first. The second depends on the command.
         Rejection::Disk(_) | Rejection::NeedsUpgrade(_) => None,
     }

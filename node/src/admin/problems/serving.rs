@@ -83,12 +83,14 @@ fn check_writes(core: &AdminContext, map: &ClusterMap, problems: &mut Problems) 
     problems.add_each(Kind::HeldWrites, held.map(|id| (id, state)));
     let full = map.partitions.keys().filter_map(|&id| {
         let members = names(&Some(full_members(core, map, id)).filter(|it| !it.is_empty())?);
-        Some((
-            id,
-            format!("rejects writes that need memory: the memory limit of {members} is reached"),
-        ))
+        Some((id, full_state(&members)))
     });
     problems.add_each(Kind::MemoryFull, full);
+}
+
+/// The state of a partition with replicas on these full members.
+pub(super) fn full_state(members: &str) -> String {
+    format!("rejects writes that need memory: the memory limit of {members} is reached")
 }
 
 /// The members with a replica of this partition whose memory is full, according to gossip.

@@ -9,6 +9,7 @@ use scatterhoard_ring::{Feature, Member};
 use tokio::time::Instant;
 
 use super::message::{Action, ClientsRequest, Condition};
+use crate::control::metadata;
 use crate::peer::request::{Encoded, Request as _, member_target};
 use crate::pubsub::Scope;
 use crate::server::buffer::BudgetShare;
@@ -26,10 +27,8 @@ pub(crate) struct Affected {
 
 /// The other members in a scope. There are none until the cluster version allows these requests.
 pub(crate) fn other_members(core: &ServerContext, scope: Scope) -> Vec<Member> {
-    let map = core.shared.cluster_map.newest();
-    let map = map.filter(|map| scope == Scope::Cluster && map.versions.allows(Feature::OneServer));
-    let members = map.iter().flat_map(|map| map.members.values());
-    members.filter(|member| member.node != core.shared.node).cloned().collect()
+    let has_others = scope == Scope::Cluster && core.shared.allows(Feature::OneServer);
+    if has_others { metadata::other_members(&core.control) } else { Vec::new() }
 }
 
 /// The lines of the clients by their ids, without members that do not answer. `None`: they take too much memory.

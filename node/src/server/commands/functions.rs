@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::metadata_change::{self, ChangeError};
 use crate::control::messages::MetadataAction;
 use crate::origin::Origin;
+use crate::partition::admission::FullMembers;
 use crate::server::context::ServerContext;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::function_cache::Compiled;
@@ -96,7 +97,7 @@ async fn load_all(
     sources: Vec<Vec<u8>>,
 ) -> Result<Vec<Arc<Library>>, ChangeError> {
     if core.partitions.memory.is_full() {
-        return Err(ChangeError::Cluster(ErrorReply::OutOfMemory));
+        return Err(ChangeError::Cluster(ErrorReply::OutOfMemory(FullMembers::own(&core.shared))));
     }
     check_size(&sources)?;
     // A node that cannot compile a library would remove it with its next change.
