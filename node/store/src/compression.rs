@@ -4,6 +4,7 @@
 //!   change for `WATCH`, tracking or eviction.
 //! - Limits count plain bytes before a value is expanded: a megabyte of frames can hold a gigabyte of zeros.
 //! - Commands report the plain size of a key. With a dictionary, the size of a guess would reveal the values of others.
+//! - No key grows for a new dictionary. It keeps its earlier one while that is better, also if it is hot or replaced.
 //! - A value that was changed in part stays plain.
 //! - Memory that only waits for compression evicts no keys: see [`Store::uncounted_bytes`](crate::Store::uncounted_bytes).
 //!

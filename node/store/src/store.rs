@@ -504,7 +504,7 @@ impl Store {
             crate::table::visits::add(keys_of_write(write).count());
         }
         if self.compression.is_some() {
-            self.count_expansions(at, write);
+            self.prepare_compression(at, write);
         }
         let (stamp, settings) = (scope.stamp, (self.seed, self.value_bytes_max));
         let before = self.totals_of(at);

@@ -1,16 +1,11 @@
 //! zstd frames, with or without a dictionary. They never leave the process, so they have no checksum.
 
 use std::cell::RefCell;
-use std::ops::Range;
-use std::sync::atomic::AtomicBool;
 
-use zstd::zstd_safe::{self, CCtx, CDict, DCtx, DDict};
+use zstd::zstd_safe::{self, CCtx, CDict, CParameter, DCtx, DDict};
 
 /// zstd's default.
 const LEVEL: i32 = 3;
-
-/// Position of the id in a trained dictionary. RFC 8878, section 5.
-const DICTIONARY_ID: Range<usize> = 4..8;
 
 thread_local! {
     static COMPRESSION: RefCell<(CCtx<'static>, Vec<u8>)> = RefCell::default();
@@ -21,23 +16,18 @@ thread_local! {
 #[derive(Default)]
 pub(crate) struct Codec {
     dictionary: Option<(CDict<'static>, DDict<'static>)>,
-    /// True if its items have to get another codec, even a worse one.
-    pub(super) is_retired: AtomicBool,
 }
 
 impl Codec {
     /// Trains a dictionary of at most this size: about 0.2 s for each megabyte of samples. `None`: they are too few or too
     /// uniform.
     pub(super) fn train(samples: &[&[u8]], bytes_max: usize) -> Option<Self> {
-        let mut dictionary = zstd::dict::from_samples(samples, bytes_max).ok()?;
-        // Frames would repeat any other id.
-        dictionary.get_mut(DICTIONARY_ID)?.fill(0);
-        Self::with_dictionary(&dictionary)
+        Self::with_dictionary(&zstd::dict::from_samples(samples, bytes_max).ok()?)
     }
 
     pub(super) fn with_dictionary(bytes: &[u8]) -> Option<Self> {
         let dictionary = (CDict::try_create(bytes, LEVEL)?, DDict::try_create(bytes)?);
-        Some(Self { dictionary: Some(dictionary), is_retired: AtomicBool::new(false) })
+        Some(Self { dictionary: Some(dictionary) })
     }
 
     /// Passes the frame of a value to `take`, which must not compress.
@@ -46,7 +36,7 @@ impl Codec {
             frame.clear();
             frame.reserve(zstd_safe::compress_bound(value.len()));
             let compressed = match &self.dictionary {
-                Some((dictionary, _)) => context.compress_using_cdict(frame, value, dictionary),
+                Some((dictionary, _)) => compress_without_id(context, dictionary, value, frame),
                 None => context.compress(frame, value, LEVEL),
             };
             compressed.expect("the buffer has room for any frame");
@@ -64,6 +54,20 @@ impl Codec {
         expanded.expect("this codec has made the frame");
         value
     }
+}
+
+/// Omits the id of the dictionary, which would take four bytes in each frame.
+fn compress_without_id(
+    context: &mut CCtx<'static>,
+    dictionary: &CDict<'static>,
+    value: &[u8],
+    frame: &mut Vec<u8>,
+) -> zstd_safe::SafeResult {
+    context.set_parameter(CParameter::DictIdFlag(false))?;
+    context.ref_cdict(dictionary)?;
+    context.compress2(frame, value)?;
+    // The context outlives the dictionary.
+    context.disable_dictionary()
 }
 
 /// The length of the value of a frame.

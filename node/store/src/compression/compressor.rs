@@ -18,9 +18,6 @@ pub(crate) const VALUE_BYTES: RangeInclusive<usize> = 128..=256 << 10;
 const FAILURES_MAX: u32 = 64;
 const PROBE_INTERVAL: u32 = 128;
 
-/// Maximum number of dictionaries of a node. Each takes about half a megabyte with its tables.
-const DICTIONARIES_MAX: usize = 8;
-
 /// Keys that are drawn for the samples of a whole store, and the bytes that are expanded.
 const DRAWN_COUNT: usize = 8192;
 const DRAWN_BYTES: usize = 4 << 20;
@@ -79,7 +76,7 @@ pub struct Compressor {
 struct State {
     mode: Compression,
     codec: Arc<Codec>,
-    /// Oldest first.
+    /// Each ends with its last value.
     dictionaries: Vec<Weak<Codec>>,
     /// Only in the mode `dictionary`.
     trainer: Option<Trainer>,
@@ -146,7 +143,7 @@ impl Compressor {
     #[must_use]
     pub fn due_review(&self) -> Option<Review> {
         let state = &mut *self.lock();
-        state.trainer.as_mut()?.due_review(&state.codec, self.forced.is_some())
+        state.trainer.as_mut()?.due_review(&state.codec, &state.dictionaries, self.forced.is_some())
     }
 
     /// Runs a review, which can take a second. Returns true if it has replaced the dictionary.
@@ -156,19 +153,12 @@ impl Compressor {
         let Some(codec) = state.trainer.as_mut().and_then(|it| it.finish(verdict)) else {
             return false;
         };
-        state.dictionaries.retain(|it| it.strong_count() > 0);
-        // Otherwise a copy has kept the retired one, or the pass has missed an item. Another pass makes room for the next.
-        let has_room = state.dictionaries.len() < DICTIONARIES_MAX;
-        if has_room {
-            state.codec = Arc::new(codec);
-            state.dictionaries.push(Arc::downgrade(&state.codec));
-        }
-        let surplus = state.dictionaries.iter().rev().skip(DICTIONARIES_MAX - 1);
-        surplus
-            .filter_map(Weak::upgrade)
-            .for_each(|it| it.is_retired.store(true, Ordering::Relaxed));
+        let current = Arc::downgrade(&codec);
+        state.codec = codec;
+        state.dictionaries.retain(|it| it.strong_count() > 0 && !it.ptr_eq(&current));
+        state.dictionaries.push(current);
         self.begin_epoch();
-        has_room
+        true
     }
 
     /// Returns false in the mode `no`.
@@ -221,7 +211,7 @@ impl Compressor {
 
     /// Returns false for a probe that fails. It must not wait in a queue: the values of its size are skipped meanwhile.
     pub(super) fn may_shrink(&self, item: &Item) -> bool {
-        !self.is_probe(item) || self.shrink(item).is_some()
+        !self.is_probe(item) || self.shrink(item, None).is_some()
     }
 
     fn is_probe(&self, item: &Item) -> bool {
@@ -233,17 +223,15 @@ impl Compressor {
         item.frame().is_some_and(|it| !std::ptr::eq(it.codec(), &*self.lock().codec))
     }
 
-    /// Returns a better form of a string.
-    pub(super) fn shrink(&self, item: &Item) -> Option<Item> {
-        let compressed = self.compress(item);
-        if let Some(frame) = item.frame() {
-            let is_retired = frame.codec().is_retired.load(Ordering::Relaxed);
-            let best = if is_worthwhile(&compressed) || self.forced.is_some() {
-                compressed
-            } else {
-                item.expanded()
-            };
-            return (is_retired || best.bytes() <= item.bytes()).then_some(best);
+    /// Returns a better form of a string. `earlier` is the codec of the value that it has replaced.
+    pub(super) fn shrink(&self, item: &Item, earlier: Option<&Arc<Codec>>) -> Option<Item> {
+        let mut compressed = self.compress(item);
+        if item.is_compressed() {
+            return (compressed.bytes() <= item.bytes()).then_some(compressed);
+        }
+        if let Some(earlier) = earlier.filter(|_| self.lock().mode == Compression::Dictionary) {
+            let other = compress_with(earlier, item, &item.value());
+            compressed = std::cmp::min_by_key(compressed, other, Item::bytes);
         }
         let failures = self.failures_of(item);
         if is_worthwhile(&compressed) {
@@ -258,18 +246,13 @@ impl Compressor {
         None
     }
 
-    /// Compresses a string that was plain for a while. Its best dictionary may be an earlier one.
-    pub(super) fn restore(&self, item: &Item) -> Option<Item> {
-        let state = self.lock();
-        let mut codecs = Vec::from_iter(state.dictionaries.iter().filter_map(Weak::upgrade));
-        codecs
-            .retain(|it| !it.is_retired.load(Ordering::Relaxed) && !Arc::ptr_eq(it, &state.codec));
-        codecs.push(Arc::clone(&state.codec));
-        drop(state);
-        codecs
-            .iter()
-            .rev()
-            .map(|it| compress_with(it, item, &item.value()))
+    /// Compresses a hot string again. A pass may have skipped it, so it also tries the current codec.
+    pub(super) fn restore(&self, item: &Item, earlier: Option<Arc<Codec>>) -> Option<Item> {
+        let current = Arc::clone(&self.lock().codec);
+        let earlier = earlier.filter(|it| !Arc::ptr_eq(it, &current));
+        std::iter::once(current)
+            .chain(earlier)
+            .map(|it| compress_with(&it, item, &item.value()))
             .min_by_key(Item::bytes)
             .filter(is_worthwhile)
     }

@@ -1,7 +1,9 @@
 //! A queue of keys that are plain for a while. Each key is in it once. It may have been removed from its store since.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
 
+use super::codec::Codec;
 use crate::table::key_hash::KeyHash;
 
 /// A key by its hash, and the index of its slot.
@@ -21,6 +23,8 @@ pub(super) struct Queue {
 
 struct Queued {
     bytes: usize,
+    /// The codec that the key had. No item may be left to keep it.
+    earlier: Option<Arc<Codec>>,
     /// True if it was pushed again. It then starts over, as in the CLOCK algorithm.
     is_renewed: bool,
 }
@@ -35,18 +39,26 @@ impl Queue {
         self.keys.contains_key(&hash.0)
     }
 
-    pub(super) fn push(&mut self, key: KeyRef, bytes: usize, now_ms: u64) {
-        let is_renewed = self.remove(key.hash);
+    pub(super) fn push(
+        &mut self,
+        key: KeyRef,
+        bytes: usize,
+        earlier: Option<Arc<Codec>>,
+        now_ms: u64,
+    ) {
+        let before = self.take(key.hash);
+        let is_renewed = before.is_some();
+        let earlier = earlier.or_else(|| before?.earlier);
         if !is_renewed {
             self.order.push_back((key, now_ms));
         }
-        self.keys.insert(key.hash.0, Queued { bytes, is_renewed });
+        self.keys.insert(key.hash.0, Queued { bytes, earlier, is_renewed });
         self.bytes += bytes;
     }
 
-    /// Returns true if the queue had the key.
-    pub(super) fn remove(&mut self, hash: KeyHash) -> bool {
-        self.take(hash).is_some()
+    /// Returns the earlier codec of the key.
+    pub(super) fn remove(&mut self, hash: KeyHash) -> Option<Arc<Codec>> {
+        self.take(hash)?.earlier
     }
 
     /// Time for which the first key has waited.
@@ -54,16 +66,18 @@ impl Queue {
         self.order.front().map(|(_, since_ms)| now_ms.saturating_sub(*since_ms))
     }
 
-    /// Advances by one key. Returns it, unless it was removed or renewed.
-    pub(super) fn pop(&mut self, now_ms: u64) -> Option<KeyRef> {
+    /// Advances by one key. Returns it with its earlier codec, unless it was removed or renewed.
+    pub(super) fn pop(&mut self, now_ms: u64) -> Option<(KeyRef, Option<Arc<Codec>>)> {
         let (key, _) = self.order.pop_front()?;
-        let Queued { bytes, is_renewed } = self.take(key.hash)?;
+        let Queued { bytes, earlier, is_renewed } = self.take(key.hash)?;
         if is_renewed {
-            self.push(key, bytes, now_ms);
-        } else if self.order.is_empty() {
+            self.push(key, bytes, earlier, now_ms);
+            return None;
+        }
+        if self.order.is_empty() {
             *self = Self::default();
         }
-        (!is_renewed).then_some(key)
+        Some((key, earlier))
     }
 
     fn take(&mut self, hash: KeyHash) -> Option<Queued> {

@@ -53,13 +53,10 @@ impl HotKeys {
         }
     }
 
-    /// Returns true if the expansions pay for another replacement, which tries this many codecs.
-    pub(super) fn pay_replacement(&self, codecs_count: usize) -> bool {
+    /// Returns true if the expansions pay for another replacement.
+    pub(super) fn pay_replacement(&self) -> bool {
         let credit = &mut self.lock().credit;
-        credit
-            .checked_sub(codecs_count * EXPANSIONS_PER_REPLACEMENT)
-            .map(|left| *credit = left)
-            .is_some()
+        credit.checked_sub(EXPANSIONS_PER_REPLACEMENT).map(|left| *credit = left).is_some()
     }
 
     pub(super) fn pop(&self) -> Option<(Slot, KeyHash)> {

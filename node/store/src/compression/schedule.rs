@@ -8,11 +8,12 @@
 
 use std::sync::Arc;
 
+use super::codec::Codec;
 use super::compressor::{Compressor, ForcedCompression, is_candidate};
 use super::queue::{KeyRef, Queue};
 use super::reads::{HotKeys, may_expand};
 use crate::operation::description::ValueUse;
-use crate::table::item::{Item, ValueKind};
+use crate::table::item::{Frame, Item, ValueKind};
 use crate::table::key_hash::KeyHash;
 use crate::table::slot_table::EntryRef;
 use crate::{Store, Write, keys_of_write};
@@ -118,17 +119,37 @@ impl Store {
         due.map(|it| it.expanded_bytes = 0).is_some() || self.catch_up_compression()
     }
 
-    /// Counts the compressed strings that a step on the slot with this index is about to read.
+    /// Counts the compressed strings that a step on the slot with this index is about to read. Queues those with an earlier
+    /// dictionary that it may replace: the next value of a key usually resembles its last one.
     #[inline(never)]
-    pub(crate) fn count_expansions(&mut self, at: usize, write: &Write<'_>) {
+    pub(crate) fn prepare_compression(&mut self, at: usize, write: &Write<'_>) {
         let table = &self.slots[at];
-        if let Some(schedule) = &mut self.compression
-            && table.usage().saved_bytes != 0
-            && may_expand(write)
-        {
-            let items = keys_of_write(write).filter_map(|key| table.find(table.hash_of(key), key));
-            schedule.expanded_bytes +=
-                items.filter(|it| it.is_compressed()).map(Item::value_len).sum::<usize>();
+        let Some(schedule) = self.compression.as_mut().filter(|_| table.usage().saved_bytes != 0)
+        else {
+            return;
+        };
+        let may_replace = schedule.compressor.is_on() && may_write_strings(write);
+        let may_expand = may_expand(write);
+        if !may_replace && !may_expand {
+            return;
+        }
+        for key in keys_of_write(write) {
+            let hash = table.hash_of(key);
+            let Some(item) = table.find(hash, key).filter(|it| it.is_compressed()) else {
+                continue;
+            };
+            if may_expand {
+                schedule.expanded_bytes += item.value_len();
+            }
+            if may_replace && schedule.compressor.is_outdated(item) {
+                let earlier = item.frame().map(Frame::shared_codec);
+                schedule.written.push(
+                    KeyRef { at, hash },
+                    item.expanded_bytes(),
+                    earlier,
+                    schedule.now_ms,
+                );
+            }
         }
     }
 
@@ -158,8 +179,7 @@ impl Store {
         // The most frequent writes need no lookup if their values do not shrink.
         let is_admitted = match write {
             Write::Set { value, .. } => Some(schedule.compressor.admits(value.len())),
-            Write::Evict { .. } | Write::Delete { .. } | Write::Expire { .. } => Some(false),
-            _ => matches!(write.describe().value, ValueUse::Element(_)).then_some(false),
+            _ => (!may_write_strings(write)).then_some(false),
         };
         if is_admitted != Some(false) {
             for key in keys_of_write(write) {
@@ -168,8 +188,13 @@ impl Store {
                     && is_admitted.unwrap_or_else(|| schedule.compressor.admits(item.value_len()))
                     && schedule.compressor.may_shrink(item)
                 {
-                    schedule.hot.remove(hash);
-                    schedule.written.push(KeyRef { at, hash }, item.bytes(), schedule.now_ms);
+                    let earlier = schedule.hot.remove(hash);
+                    schedule.written.push(
+                        KeyRef { at, hash },
+                        item.bytes(),
+                        earlier,
+                        schedule.now_ms,
+                    );
                 }
             }
         }
@@ -240,7 +265,7 @@ impl Schedule {
         }
         self.spend(item.value_len());
         let is_tried = self.compressor.admits(item.value_len());
-        let item = is_tried.then(|| self.compressor.shrink(&item)).flatten().unwrap_or(item);
+        let item = is_tried.then(|| self.compressor.shrink(&item, None)).flatten().unwrap_or(item);
         self.provisional_bytes += self.compressor.possible_gain(item.bytes());
         item
     }
@@ -272,12 +297,12 @@ impl Schedule {
     }
 
     fn compress_written(&mut self, store: &mut Store) -> bool {
-        if let Some((at, entry)) =
-            self.written.pop(self.now_ms).and_then(|key| find_candidate(store, key))
+        if let Some((key, earlier)) = self.written.pop(self.now_ms)
+            && let Some((at, entry)) = find_candidate(store, key)
         {
             let is_provisional =
                 self.compressor.is_untrained() && !self.compressor.is_limit_strict();
-            self.shrink(store, at, entry);
+            self.shrink(store, at, entry, earlier.as_ref());
             if is_provisional {
                 self.provisional_bytes += store.slots[at].item(entry).bytes();
             }
@@ -285,10 +310,16 @@ impl Schedule {
         true
     }
 
-    fn shrink(&mut self, store: &mut Store, at: usize, entry: EntryRef) {
+    fn shrink(
+        &mut self,
+        store: &mut Store,
+        at: usize,
+        entry: EntryRef,
+        earlier: Option<&Arc<Codec>>,
+    ) {
         let item = store.slots[at].item(entry);
         self.spend(item.value_len());
-        if let Some(smaller) = self.compressor.shrink(item) {
+        if let Some(smaller) = self.compressor.shrink(item, earlier) {
             if item.is_compressed() {
                 self.provisional_bytes = self
                     .provisional_bytes
@@ -311,13 +342,15 @@ impl Schedule {
             && let Ok(saved_bytes @ 1..) =
                 usize::try_from(store.slots[at].item(entry).saved_bytes())
         {
-            if !has_room(&self.hot, store) && self.hot_keys.pay_replacement(self.codecs_count()) {
+            if !has_room(&self.hot, store) && self.hot_keys.pay_replacement() {
                 self.cool_oldest(store);
             }
             if has_room(&self.hot, store) {
-                let plain = store.slots[at].item(entry).expanded();
+                let item = store.slots[at].item(entry);
+                let earlier = item.frame().map(Frame::shared_codec);
+                let plain = item.expanded();
                 self.spend(plain.value_len());
-                self.hot.push(KeyRef { at, hash }, saved_bytes, self.now_ms);
+                self.hot.push(KeyRef { at, hash }, saved_bytes, earlier, self.now_ms);
                 store.update_slot(at, |table| table.change_form(entry, plain));
             }
         }
@@ -326,19 +359,15 @@ impl Schedule {
 
     /// Compresses the first hot string again. No item changes its position.
     fn cool_oldest(&mut self, store: &mut Store) {
-        if let Some((at, entry)) =
-            self.hot.pop(self.now_ms).and_then(|key| find_candidate(store, key))
+        if let Some((key, earlier)) = self.hot.pop(self.now_ms)
+            && let Some((at, entry)) = find_candidate(store, key)
         {
             let item = store.slots[at].item(entry);
-            self.spend(item.value_len() * self.codecs_count());
-            if let Some(smaller) = self.compressor.restore(item) {
+            self.spend(item.value_len());
+            if let Some(smaller) = self.compressor.restore(item, earlier) {
                 store.update_slot(at, |table| table.change_form(entry, smaller));
             }
         }
-    }
-
-    fn codecs_count(&self) -> usize {
-        self.compressor.dictionaries_count().max(1)
     }
 
     fn continue_pass(&mut self, store: &mut Store) -> bool {
@@ -366,13 +395,22 @@ impl Schedule {
                 && !is_queued(table.hash_of(item.key()))
                 && self.compressor.admits(item.value_len())
         {
-            self.shrink(store, at, entry);
+            self.shrink(store, at, entry, None);
         }
         true
     }
 
     fn spend(&mut self, bytes: usize) {
         self.budget = self.budget.saturating_sub(bytes);
+    }
+}
+
+/// Returns false if a write certainly stores no string.
+fn may_write_strings(write: &Write<'_>) -> bool {
+    match write {
+        Write::Set { .. } => true,
+        Write::Evict { .. } | Write::Delete { .. } | Write::Expire { .. } => false,
+        _ => !matches!(write.describe().value, ValueUse::Element(_)),
     }
 }
 

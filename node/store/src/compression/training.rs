@@ -2,13 +2,18 @@
 //!
 //! A *review* measures how the newest values compress with and without the dictionary. If that differs from the last training,
 //! the values have changed, and it trains again. The result is used if it is clearly better on samples that it has not seen.
+//! An earlier dictionary is preferred if it is about as good, so kinds of values that alternate do not add one each time.
 //! Reviews without a result become rarer. After a new dictionary, they wait until new values have paid for its pass: otherwise
 //! values that keep changing would have the whole store compressed again and again.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use super::codec::Codec;
+
+/// With this many dictionaries, a review only chooses among them: to give one up would let its values grow. Each takes about half a
+/// megabyte with its tables.
+const DICTIONARIES_MAX: usize = 64;
 
 /// Size of a dictionary, and of its samples. zstd recommends far more samples than dictionary.
 const DICTIONARY_BYTES_MAX: usize = 64 << 10;
@@ -86,6 +91,8 @@ pub struct Review {
     samples: Vec<Arc<[u8]>>,
     new_bytes: usize,
     codec: Arc<Codec>,
+    /// All that are in memory.
+    dictionaries: Vec<Arc<Codec>>,
     last_training: Option<Training>,
     is_forced: bool,
 }
@@ -94,7 +101,7 @@ pub struct Review {
 #[derive(Default)]
 pub(super) struct Verdict {
     training: Option<Training>,
-    codec: Option<Codec>,
+    codec: Option<Arc<Codec>>,
 }
 
 impl Trainer {
@@ -145,7 +152,12 @@ impl Trainer {
         !self.is_reviewing && (self.request == Request::None || !self.may_review())
     }
 
-    pub(super) fn due_review(&mut self, codec: &Arc<Codec>, is_forced: bool) -> Option<Review> {
+    pub(super) fn due_review(
+        &mut self,
+        codec: &Arc<Codec>,
+        dictionaries: &[Weak<Codec>],
+        is_forced: bool,
+    ) -> Option<Review> {
         let is_due = is_forced
             || self.request == Request::Waiting
             || self.seen_bytes >= self.interval_bytes.max(INTERVAL_BYTES_MIN);
@@ -160,13 +172,14 @@ impl Trainer {
             samples: self.samples.iter().cloned().collect(),
             new_bytes: std::mem::take(&mut self.new_bytes),
             codec: Arc::clone(codec),
+            dictionaries: dictionaries.iter().filter_map(Weak::upgrade).collect(),
             last_training: self.last_training,
             is_forced,
         })
     }
 
     /// Returns the new codec, if there is one.
-    pub(super) fn finish(&mut self, Verdict { training, codec }: Verdict) -> Option<Codec> {
+    pub(super) fn finish(&mut self, Verdict { training, codec }: Verdict) -> Option<Arc<Codec>> {
         // The mode may have changed twice.
         std::mem::take(&mut self.is_reviewing).then_some(())?;
         let interval_bytes = self.interval_bytes.max(INTERVAL_BYTES_MIN);
@@ -194,13 +207,12 @@ impl Review {
         let all = Vec::from_iter(self.samples.iter().map(|it| &**it));
         let (plain, newest) =
             (Codec::default(), first_bytes(&all, self.new_bytes.min(REVIEWED_BYTES_MAX)));
+        let has_room = self.dictionaries.len() < DICTIONARIES_MAX;
         if self.is_forced {
             let training =
                 Some(Training { samples_bytes: 0, profile: [1.0; 2], was_skipped: false });
-            return Verdict {
-                training,
-                codec: Codec::with_dictionary(&first_bytes(&all, 1024).concat()),
-            };
+            let codec = Codec::with_dictionary(&first_bytes(&all, 1024).concat());
+            return Verdict { training, codec: codec.filter(|_| has_room).map(Arc::new) };
         }
         let has_drifted = |last: Training| {
             let profile = [&plain, &self.codec].map(|codec| shrinkage(codec, newest));
@@ -218,12 +230,18 @@ impl Review {
         };
         let held_out = Vec::from_iter(samples.iter().copied().step_by(HELD_OUT_INTERVAL));
         let others = samples.chunks(HELD_OUT_INTERVAL).flat_map(|chunk| &chunk[1..]);
-        let before = shrinkage(&self.codec, &held_out);
-        let trained =
-            train(&Vec::from_iter(others.copied())).map(|it| (shrinkage(&it, &held_out), it));
-        let was_skipped = trained.is_none();
-        let (after, codec) = trained.filter(|(after, _)| *after < IMPROVEMENT * before).unzip();
-        let profile = [shrinkage(&plain, &held_out), after.unwrap_or(before)];
+        let trained = has_room.then(|| train(&Vec::from_iter(others.copied()))).flatten();
+        let was_skipped = has_room && trained.is_none();
+        let mut best = shrinkage(&self.codec, &held_out);
+        let mut codec = None;
+        for candidate in self.dictionaries.into_iter().chain(trained.map(Arc::new)) {
+            let own = shrinkage(&candidate, &held_out);
+            if own < IMPROVEMENT * best {
+                best = own;
+                codec = Some(candidate);
+            }
+        }
+        let profile = [shrinkage(&plain, &held_out), best];
         Verdict {
             training: Some(Training { samples_bytes: total_bytes(samples), profile, was_skipped }),
             codec,

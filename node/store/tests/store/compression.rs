@@ -113,6 +113,23 @@ fn a_dictionary_is_trained_for_existing_values_and_again_when_they_change() {
 }
 
 #[test]
+fn keys_keep_their_dictionary_if_all_of_them_are_hot_or_replaced() {
+    let (mut p, mut node) = start(Compression::Dictionary);
+    node.fill(&mut p, 0..200, record(1));
+    node.fill(&mut p, 200..11_000, record(2));
+    let bytes = p.store.bytes();
+    (0..600).for_each(|it| drop(p.get(&key(it / 3))));
+    node.run(&mut p.store, 31_000);
+    assert_eq!(p.store.bytes(), bytes);
+    node.fill(&mut p, 0..200, record(1));
+    assert_eq!(p.store.bytes(), bytes);
+
+    node.fill(&mut p, 11_000..22_000, record(1));
+    assert!(ratio(&p.store) > 3.0, "{}", ratio(&p.store));
+    assert_eq!(node.compressor.dictionaries_count(), 2, "one for each kind");
+}
+
+#[test]
 fn compressed_values_train_a_dictionary_that_ends_with_them_and_the_mode() {
     let (mut p, mut node) = start(Compression::Zstd);
     node.fill(&mut p, 0..1000, |it| record(1)(it).repeat(3));
@@ -163,7 +180,7 @@ fn a_review_of_the_contents_finds_the_values_that_no_dictionary_has_seen() {
 }
 
 #[test]
-fn dictionaries_are_bounded_and_outlive_the_copies_of_their_values() {
+fn dictionaries_are_bounded_and_outlive_their_values_and_the_copies_of_those() {
     let mut p = Partition::of(slots_around(b"t"));
     let forced = Some(ForcedCompression { one_in: 1, seed: 0 });
     let mut node = Node::new(&mut p.store, Compression::Dictionary, forced);
@@ -171,12 +188,13 @@ fn dictionaries_are_bounded_and_outlive_the_copies_of_their_values() {
     let (first, mut count_max) = (key(0), 0);
     let read = Read::Get { key: &first };
     let copy = p.store.detach(&read, p.now);
-    for kind in 1..20 {
-        node.fill(&mut p, 100 * kind..100 * kind + 100, record(kind));
+    for kind in 1..70 {
+        node.fill(&mut p, 5 * kind..5 * kind + 100, record(kind));
         count_max = count_max.max(node.compressor.dictionaries_count());
+        assert!(kind >= 64 || ratio(&p.store) > 3.0, "{kind}: {}", ratio(&p.store));
     }
-    assert_eq!(count_max, 8);
-    assert!((0..2000).all(|it| p.get(&key(it)) == Some(record(it / 100)(it))));
+    assert_eq!(count_max, 64);
+    assert!((0..350).all(|it| p.get(&key(it)) == Some(record(it / 5)(it))));
     drop(p);
     assert_eq!(node.compressor.dictionaries_count(), 2, "the current one, and that of the copy");
     drop(node);

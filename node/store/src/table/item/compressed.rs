@@ -40,6 +40,15 @@ impl<'a> Frame<'a> {
         // SAFETY: alive during `'a` (invariant).
         unsafe { &*self.codec }
     }
+
+    /// A reference that may outlive the frame.
+    pub(crate) fn shared_codec(self) -> Arc<Codec> {
+        // SAFETY: the pointer is from a live `Arc` (invariant), and the result owns the added reference.
+        unsafe {
+            Arc::increment_strong_count(self.codec);
+            Arc::from_raw(self.codec)
+        }
+    }
 }
 
 impl<'a> ItemValue<'a> {
