@@ -51,7 +51,7 @@ resources:
 maxmemoryPolicy: allkeys-lru
 
 # "no", zstd or dictionary: the compression of strings in memory, from release 0.1.3. `hoard compression --estimate`
-# tells what it would save.
+# tells what it would save. To end it with `helm template`, also set HOARD_COMPRESSION to "no" in extraEnv.
 compression: "no"
 
 persistence:

@@ -1,7 +1,5 @@
-//! Stores the [record](Record) of a redis.conf: in the data folder, which outlives a container, and beside the state file,
-//! for a node that has no folder or gets a new one. Earlier releases ignore both files.
+//! Stores the [record](Record) of a redis.conf as a [note](notes).
 
-use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +10,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use crate::control::context::ControlContext;
-use crate::control::state_file;
+use crate::control::notes;
 use crate::start_error::StartError;
 use crate::users::Record;
 
@@ -22,36 +20,17 @@ const NAME: &str = "redis-conf";
 /// Time that a start or a command waits for the record. A disk or the controller may not respond at all.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
-fn state_name(core: &ControlContext) -> String {
-    format!("{NAME}_{}.json", state_file::file_stem(core.shared.endpoints.peer))
-}
-
 /// Gives the users of this node the stored records. Must precede the first map.
 pub(crate) async fn load(core: &ControlContext) {
     if !core.shared.config.replaces_redis {
         return;
     }
-    let mut found = Vec::new();
-    if let Some(storage) = &core.shared.storage {
-        let content = storage.folder.read_note(NAME).await.map_err(|it| it.to_string());
-        found.extend(content.transpose().map(|it| it.map(Vec::from)));
-    }
-    if let Some(dir) = &core.state_dir {
-        let name = state_name(core);
-        match dir.read(&name).await {
-            Ok(text) => found.push(Ok(text.into_bytes())),
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => found.push(Err(format!("{}: {error}", dir.path(&name).display()))),
-        }
-    }
-    let parse = |content: Result<Vec<u8>, String>| {
-        let record =
-            content.and_then(|it| serde_json::from_slice(&it).map_err(|it| it.to_string()));
+    let records = notes::read(core, NAME).await.into_iter().filter_map(|record| {
         record
             .inspect_err(|error| warn!(error, "a record of the configuration file is ignored"))
-            .ok()
-    };
-    core.shared.users.set_records(found.into_iter().filter_map(parse).collect());
+            .ok()?
+    });
+    core.shared.users.set_records(records.collect());
 }
 
 /// Records the file before the map with which this node becomes a member is saved: that may have its users and settings.
@@ -107,22 +86,12 @@ fn failure(cause: &str) -> String {
     format!("cannot record the configuration file: {cause}")
 }
 
-/// Writes both files. The error is that of the file which the next start prefers.
 async fn write(core: &ControlContext, record: &Record) -> Result<(), String> {
-    let text = serde_json::to_string(record).expect("texts and numbers are valid JSON");
-    let mut results = Vec::new();
-    if let Some(storage) = &core.shared.storage {
-        // A start has the users of the saved map until it has read the controller's log.
-        if let Some(map) = core.shared.cluster_map.newest().filter(|_| core.shared.is_admitted()) {
-            storage.folder.save_map(map).await.map_err(|it| it.to_string())?;
-        }
-        let written = storage.folder.write_note(NAME, text.clone().into_bytes()).await;
-        results.push(written.map_err(|it| it.to_string()));
+    // A start has the users of the saved map until it has read the controller's log.
+    if let Some(storage) = &core.shared.storage
+        && let Some(map) = core.shared.cluster_map.newest().filter(|_| core.shared.is_admitted())
+    {
+        storage.folder.save_map(map).await.map_err(|it| it.to_string())?;
     }
-    if let Some(dir) = &core.state_dir {
-        let name = state_name(core);
-        let written = dir.write(&name, text).await;
-        results.push(written.map_err(|error| format!("{}: {error}", dir.path(&name).display())));
-    }
-    results.into_iter().next().unwrap_or(Ok(()))
+    notes::write(core, NAME, record).await
 }

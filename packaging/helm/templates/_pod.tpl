@@ -49,6 +49,11 @@
 - {name: HOARD_MAXMEMORY_POLICY, value: {{ .Values.maxmemoryPolicy | quote }}}
 {{- if ne (.Values.compression | default "no") "no" }}
 - {name: HOARD_COMPRESSION, value: {{ .Values.compression | quote }}}
+{{- else if not (hasKey (include "hoard.extraEnv" . | fromJson) "HOARD_COMPRESSION") }}
+{{- /* Without the variable, a node keeps its last mode. */}}
+{{- if lookup "apps/v1" "StatefulSet" .Release.Namespace (include "hoard.name" .) | dig "spec" dict | toJson | contains "\"HOARD_COMPRESSION\"" }}
+- {name: HOARD_COMPRESSION, value: "no"}
+{{- end }}
 {{- end }}
 {{- if or .Values.users.acl .Values.users.existingSecret }}
 - {name: HOARD_ACL_FILE, value: /etc/hoard-users/users.acl}
