@@ -35,8 +35,8 @@ pub use invariants::{
 };
 pub use persistence::{ColdStart, Persistence, PersistenceMode};
 pub use plan::{
-    LeaderReport, LeaderReports, Observed, Preview, controller_voters_count, known_to_all, plan,
-    preview,
+    FormerPlace, FormerPlaces, LeaderReport, LeaderReports, MemberMemory, Observed, Preview,
+    controller_voters_count, known_to_all, plan, preview,
 };
 pub use preference::{RingPoint, ring_points, ring_position};
 pub use recovery::{

@@ -17,18 +17,22 @@ mod balance;
 mod cluster_load;
 mod databases;
 mod fixed_count;
+mod former_places;
 mod held_writes;
 mod layout;
 mod leaders;
 mod led_slots;
 mod level;
 mod merges;
+mod overcommit;
 mod preview;
 mod replica_count;
 mod shares;
 mod small_cluster;
 mod stored_slots;
 
+pub use former_places::{FormerPlace, FormerPlaces};
+pub use overcommit::MemberMemory;
 #[cfg(any(test, fuzzing))]
 pub(crate) use preview::settled_report;
 pub use preview::{Preview, preview};
@@ -95,6 +99,10 @@ pub struct Observed {
     pub free_bytes: BTreeMap<NodeId, u64>,
     /// `maxmemory` of the members that evict keys. Only their protected databases must fit.
     pub eviction_limits: BTreeMap<NodeId, u64>,
+    /// The members with a memory limit.
+    pub memory: BTreeMap<NodeId, MemberMemory>,
+    /// See [`FormerPlaces::of_members`].
+    pub former_places: BTreeMap<(GroupId, NodeId), FormerPlace>,
     /// Members without any contact for some seconds, in which a restarted node would have joined.
     pub silent: BTreeSet<NodeId>,
     /// Members that have been silent or had a failed disk for less than `--replace-after`.
@@ -144,7 +152,8 @@ pub fn known_to_all(map: &ClusterMap, informed: &BTreeMap<NodeId, Epoch>) -> BTr
 /// balanced. With an automatic number of partitions, it also waits while a member is unresponsive or has just become slow,
 /// and, unless its parents are small, while members come and go.
 ///
-/// Only members that are [`known_to_all`], and have enough free memory and a working disk, get new replicas.
+/// Only members that are [`known_to_all`], and have enough free memory and a working disk, get new replicas. A missing
+/// replica may exceed a limit if the data has fitted before, or if writes need it.
 ///
 /// A leaving member keeps a replica that no other member can take, if the partition would otherwise have
 /// fewer replicas than the remaining members could hold, or than writes need. A departing member gives it up.

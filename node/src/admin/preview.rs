@@ -95,6 +95,7 @@ pub(super) fn observe(core: &AdminContext, map: &ClusterMap) -> Observed {
         failed_disks: health::members_with_failed_disks(&core.control),
         free_bytes: capacity::free_bytes_by_node(&view),
         eviction_limits: capacity::eviction_limits(&view),
+        memory: capacity::memory_by_node(&view),
         ..Observed::default()
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_cluster::LinkFault;
+use scatterhoard_cluster::{LinkFault, View};
 use scatterhoard_ring::{
     ClusterMap, Epoch, Feature, GroupId, LeaderReport, LeaderReports, MapChange, MemberState,
     NodeId, Observed, known_to_all, plan,
@@ -173,6 +173,18 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
     }
 }
 
+/// Records the placements of each map, from the start of the process: this node may lead the controller after a recovery.
+pub(crate) async fn record_places(core: Arc<ControlContext>) {
+    let mut maps = core.shared.cluster_map.subscribe();
+    loop {
+        let map = maps.borrow_and_update().clone();
+        map.inspect(|map| core.former_places.lock().record(map));
+        if maps.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
 /// The interval of a periodic task. It is shorter while clients wait for a new database.
 fn interval(core: &ControlContext, normal: Duration) -> Duration {
     let is_creating = core
@@ -210,6 +222,17 @@ fn reaches_half(core: &ControlContext, map: &ClusterMap) -> bool {
     2 * disconnected(core, &map.members.keys().copied().collect()).len() <= map.members.len()
 }
 
+/// Records the maps that the members have.
+fn record_epochs(core: &ControlContext, map: &ClusterMap, view: &View) {
+    // The epoch of a removed leader would be new in each round, and start the next one.
+    if map.members.contains_key(&core.shared.node) {
+        core.leader_reports.record_epoch(core.shared.node, map.epoch);
+    }
+    for (&node, live) in view.alive.iter().filter(|(node, _)| map.members.contains_key(node)) {
+        core.leader_reports.record_epoch(node, live.meta.epoch);
+    }
+}
+
 async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembers) {
     let _turn = core.placement_turn.acquire().await;
     let view = Arc::clone(&core.partitions.views.borrow());
@@ -227,13 +250,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
         // would move everything to this node.
         let sees_majority =
             2 * map.members.keys().filter(|node| alive.contains(node)).count() > map.members.len();
-        // The epoch of a removed leader would be new in each round, and start the next one.
-        if map.members.contains_key(&core.shared.node) {
-            core.leader_reports.record_epoch(core.shared.node, map.epoch);
-        }
-        for (&node, live) in view.alive.iter().filter(|(node, _)| map.members.contains_key(node)) {
-            core.leader_reports.record_epoch(node, live.meta.epoch);
-        }
+        record_epochs(core, &map, &view);
         let known = core.leader_reports.known_members(&map);
         let links = links::graph(core, &map);
         let failed_disks = health::members_with_failed_disks(core);
@@ -253,6 +270,8 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             failed_disks,
             free_bytes: capacity::free_bytes_by_node(&view),
             eviction_limits: capacity::eviction_limits(&view),
+            memory: capacity::memory_by_node(&view),
+            former_places: core.former_places.lock().of_members(&map),
             departing: core.leader_reports.departing(&map),
             silent,
             faltering: &unable - &lasting(&mut unseen.unable_since, &unable, replace_after(&map)),

@@ -7,7 +7,12 @@
 use std::collections::BTreeMap;
 
 use scatterhoard_cluster::{MemoryAdvert, View};
-use scatterhoard_ring::{ClusterMap, MemberState, NodeId, PartitionId};
+use scatterhoard_ring::{ClusterMap, MemberMemory, MemberState, NodeId, PartitionId};
+
+use super::memory::advert_step_bytes;
+
+/// A missing replica may exceed a limit by its half and these bytes. The manual gives a process more than that.
+const EXCESS_BYTES_BASE: u64 = 128 << 20;
 
 /// Smaller savings are ignored, in percent of the compressed size.
 const SAVED_PERCENT_MIN: u64 = 20;
@@ -44,6 +49,22 @@ pub(crate) fn eviction_limits(view: &View) -> BTreeMap<NodeId, u64> {
     let evicting =
         limited_members(view).filter(|&(_, memory, growth)| memory.evicts && growth == 0);
     evicting.map(|(node, memory, _)| (node, memory.limit_bytes)).collect()
+}
+
+/// The memory of all members with a limit.
+pub(crate) fn memory_by_node(view: &View) -> BTreeMap<NodeId, MemberMemory> {
+    let all = limited_members(view).map(|(node, memory, growth_percent)| {
+        let scale = |bytes: u64| bytes.saturating_mul(100) / growth_percent.saturating_add(100);
+        let expands = growth_percent > 0;
+        let kept_bytes = scale(match memory.evicts && !expands {
+            true => memory.protected_bytes,
+            false => memory.used_bytes.saturating_sub(advert_step_bytes(memory.limit_bytes)),
+        });
+        let limit_bytes = scale(memory.limit_bytes);
+        let excess_bytes_max = limit_bytes / 2 + scale(EXCESS_BYTES_BASE);
+        (node, MemberMemory { limit_bytes, excess_bytes_max, kept_bytes, expands })
+    });
+    all.collect()
 }
 
 /// The members that compress less than another one, and so hold fewer keys than that could.

@@ -48,6 +48,8 @@ pub(crate) struct NodeMemory {
     has_compression: AtomicBool,
     /// True while no partition evicts for this node.
     pub(super) is_stalled: AtomicBool,
+    /// True while all cold keys are in replicas that are still being added.
+    pub(super) awaits_snapshots: AtomicBool,
     /// Wakes the task for eviction.
     pub(super) over_limit: Notify,
 }
@@ -76,6 +78,7 @@ impl NodeMemory {
             saved_bytes: AtomicU64::new(0),
             has_compression: AtomicBool::new(false),
             is_stalled: AtomicBool::new(false),
+            awaits_snapshots: AtomicBool::new(false),
             over_limit: Notify::new(),
         }
     }
@@ -126,7 +129,7 @@ impl NodeMemory {
     /// Memory use and limit, for the node metadata. Rounded up, so that gossip does not carry every change.
     pub(crate) fn metadata(&self) -> MemoryAdvert {
         let limit_bytes = self.settings.maxmemory();
-        let step = (limit_bytes / 64).max(1 << 20);
+        let step = advert_step_bytes(limit_bytes);
         // Below the limit, a volatile policy needs no key with a deadline yet: new replicas may bring some.
         let has_room = self.used_bytes() < limit_bytes && !self.settings.refuses_when_full();
         MemoryAdvert {
@@ -137,6 +140,7 @@ impl NodeMemory {
             saved_percent: self.saved_percent.load(Ordering::Relaxed),
             saved_bytes: self.saved_bytes.load(Ordering::Relaxed).next_multiple_of(step),
             protected_bytes: self.protected_bytes() / step * step,
+            policy: None,
         }
     }
 
@@ -262,6 +266,13 @@ impl ReplicaMemory {
         if self.is_pending_full() { 0 } else { PENDING_BUCKET_BYTES_MAX }
     }
 
+    /// Returns true if the node lacks memory, and evictions can free it before a snapshot ends.
+    pub(crate) fn is_making_room(&self) -> bool {
+        self.memory.excess_bytes() > 0
+            && !self.memory.is_full()
+            && !self.memory.awaits_snapshots.load(Ordering::Relaxed)
+    }
+
     /// This replica's share of the memory excess of the node.
     pub(crate) fn pressure(&self) -> MemoryPressure {
         let limit = self.memory.settings.maxmemory();
@@ -287,6 +298,11 @@ impl Drop for ReplicaMemory {
         update_with_total(&self.volatile_count, &self.memory.volatile_count, 0);
         update_with_total(&self.reclaiming_count, &self.memory.reclaiming_count, 0);
     }
+}
+
+/// The precision of the sizes that a node with this limit gossips.
+pub(super) fn advert_step_bytes(limit_bytes: u64) -> u64 {
+    (limit_bytes / 64).max(1 << 20)
 }
 
 /// Sets a part, and changes the total by the difference. Each part has one writer at a time.

@@ -106,19 +106,28 @@ impl<'a> ClusterLoad<'a> {
 
     /// Returns true if the node may get a replica of the group.
     pub(super) fn can_host(&self, group: GroupId, node: NodeId) -> bool {
+        self.is_candidate(node)
+            && self.can_receive(group, node)
+            && self.has_memory(group, node, self.bytes_max(group))
+    }
+
+    /// Returns true if the node is eligible and known to all.
+    pub(super) fn is_candidate(&self, node: NodeId) -> bool {
+        self.candidates.contains(&node)
+    }
+
+    /// Returns true if a copy of the group would reach the node and its disk.
+    pub(super) fn can_receive(&self, group: GroupId, node: NodeId) -> bool {
         // Clients wait for all replicas of a new database.
         let is_new =
             || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
         let is_unreachable = self.is_out_of_reach(group, node)
             || self.observed.disconnected.contains(&node) && is_new();
-        self.candidates.contains(&node)
-            && !is_unreachable
-            && !self.observed.failed_disks.contains(&node)
-            && self.has_memory(group, node, self.bytes_max(group))
+        !is_unreachable && !self.observed.failed_disks.contains(&node)
     }
 
     /// The size of a group. A new leader of the controller has no reports yet, and an open partition may have any size.
-    fn bytes_max(&self, group: GroupId) -> u64 {
+    pub(super) fn bytes_max(&self, group: GroupId) -> u64 {
         match (self.report(group), group) {
             (Some(report), _) => report.bytes,
             (None, GroupId::Partition(id)) if self.cluster_map.is_open(id.database()) => u64::MAX,
@@ -141,7 +150,7 @@ impl<'a> ClusterLoad<'a> {
 
     /// Returns true if the node has room for this much of a group, if necessary after evictions.
     pub(super) fn has_memory(&self, group: GroupId, node: NodeId, bytes: u64) -> bool {
-        let is_protected = |group| matches!(group, GroupId::Partition(id) if self.cluster_map.is_protected(id.database()));
+        let is_protected = |group| self.is_protected(group);
         let Some(&limit) = self.observed.eviction_limits.get(&node).filter(|_| is_protected(group))
         else {
             return self.free_bytes.get(&node).is_none_or(|&free_bytes| free_bytes >= bytes);
@@ -149,6 +158,10 @@ impl<'a> ClusterLoad<'a> {
         let placed = self.cluster_map.replicas_on(node).map(|(it, ..)| it);
         let others = placed.filter(|&it| it != group && is_protected(it));
         others.map(|it| self.bytes_max(it)).fold(bytes, u64::saturating_add) <= limit
+    }
+
+    pub(super) fn is_protected(&self, group: GroupId) -> bool {
+        matches!(group, GroupId::Partition(id) if self.cluster_map.is_protected(id.database()))
     }
 
     pub(super) fn is_auto(&self) -> bool {

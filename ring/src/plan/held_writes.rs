@@ -3,6 +3,7 @@
 //! A loads the best copy, and sends it to B and C. If it acknowledged writes meanwhile, they would die with it.
 
 use super::cluster_load::ClusterLoad;
+use super::overcommit::Fit;
 use crate::{GroupId, MapChange, NodeId, Observed, controller_voters_count};
 
 /// The voters with which a group serves through one failure, and those with which it loses no write in it.
@@ -53,9 +54,10 @@ fn voters_count(load: &ClusterLoad<'_>, group: GroupId) -> usize {
 
 /// Includes the members that have no replica yet because they are just joining.
 fn wanted_count(load: &ClusterLoad<'_>, group: GroupId) -> usize {
-    let bytes = load.report(group).map_or(0, |it| it.bytes);
-    let has_room =
-        |node| placed(load, group).any(|it| it == node) || load.has_memory(group, node, bytes);
+    let has_room = |node| {
+        placed(load, group).any(|it| it == node)
+            || load.fit(group, node).is_some_and(|it| !matches!(it, Fit::LastResort { .. }))
+    };
     let members = load.cluster_map.members.keys();
     let count = members.filter(|&&it| is_able(load, it) && has_room(it)).count();
     // These keep their places until they are removed.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::cluster_load::ClusterLoad;
+use super::overcommit::Fit;
 use crate::{GroupId, MapChange, NodeId, Observed, Placement, REPLICAS_MAX};
 
 /// Adds missing replicas, and moves replicas away from leaving nodes.
@@ -91,17 +92,12 @@ fn restored_nodes(load: &ClusterLoad<'_>, group: GroupId, placement: &Placement)
         placement.nodes().partition(|&node| load.is_active(node) || load.is_starting(group, node));
     let (target_count, attainable_count) =
         (replicas_wanted(load, group, &nodes), replicas_attainable(load, group, &nodes));
-    while nodes.len() < target_count {
-        let others = load.eligible.iter().copied();
-        let others = others.filter(|&node| !nodes.contains(&node) && load.can_host(group, node));
-        let best = others.min_by_key(|&node| {
-            let zone_count = load.count_in_zone(&nodes, load.zone(node));
-            (zone_count, load.is_slow(node), load.load(group, node), load.rank(group, node))
-        });
-        match best {
-            Some(node) => nodes.push(node),
-            None => break,
-        }
+    let staying_count = leaving.iter().filter(|it| !load.observed.departing.contains(it)).count();
+    let required_count = load.writable_count(group).saturating_sub(staying_count);
+    while nodes.len() < target_count
+        && let Some(node) = best_candidate(load, group, &nodes, required_count)
+    {
+        nodes.push(node);
     }
     let is_alive = |node: &NodeId| load.observed.alive.contains(node);
     leaving.sort_by_key(|node| (load.observed.departing.contains(node), !is_alive(node)));
@@ -117,6 +113,30 @@ fn restored_nodes(load: &ClusterLoad<'_>, group: GroupId, placement: &Placement)
         nodes.truncate(REPLICAS_MAX.into());
     }
     nodes
+}
+
+/// The node for one more replica beside these. Writes need `required_count` replicas.
+fn best_candidate(
+    load: &ClusterLoad<'_>,
+    group: GroupId,
+    nodes: &[NodeId],
+    required_count: usize,
+) -> Option<NodeId> {
+    let others = load.eligible.iter().copied();
+    let others = others.filter(|&node| !nodes.contains(&node) && load.can_receive(group, node));
+    let fitting = Vec::from_iter(others.filter_map(|node| Some((load.fit(group, node)?, node))));
+    let candidates = fitting.iter().filter(|(_, node)| load.is_candidate(*node));
+    let &(fit, node) = candidates.min_by_key(|&&(fit, node)| {
+        let zone_count = load.count_in_zone(nodes, load.zone(node));
+        (fit, zone_count, load.is_slow(node), load.load(group, node), load.rank(group, node))
+    })?;
+    let count_max = match fit {
+        Fit::Former | Fit::Free | Fit::Full { .. } => replicas_wanted(load, group, nodes),
+        Fit::LastResort { .. } => required_count,
+    };
+    // These members are just joining.
+    let better_count = fitting.iter().filter(|(other, _)| *other < fit).count();
+    (nodes.len() + better_count < count_max).then_some(node)
 }
 
 /// Number of controller voters for this number of members: 1, 3 or 5.

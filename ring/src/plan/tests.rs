@@ -3,6 +3,7 @@ mod auto;
 mod databases;
 mod driver;
 mod fixed_count;
+mod overcommit;
 mod replica_changes;
 mod ring;
 

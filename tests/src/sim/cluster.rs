@@ -5,6 +5,7 @@ mod builder;
 mod cores;
 mod database_settings;
 mod disks;
+mod full_memory;
 mod pause_points;
 mod pods;
 mod replicas;

@@ -180,17 +180,17 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     run.finish(report)
 }
 
-/// Executes only the act of the operator, on the cluster of a random run. Returns the counts of the events.
+/// Executes only the end of a random run: full memory, and the operator. Returns the counts of the events.
 ///
 /// # Panics
-/// If a rule of the operator is broken.
+/// If one of their rules is broken.
 #[must_use]
-pub fn run_operator(seed: u64, preset: &str) -> Coverage {
+pub fn run_ending(seed: u64, preset: &str) -> Coverage {
     let mut rng = StdRng::seed_from_u64(seed);
     let plan = Plan::draw(Settings::new(seed, &format!("growth=false {preset}")), &mut rng);
     let mut cluster = plan.start_cluster(0, seed, &mut rng);
     cluster.wait_stable();
-    plan.operator.into_iter().for_each(|act| cluster.operate(act));
+    plan.end(&mut cluster);
     cluster.counts()
 }
 
@@ -445,7 +445,7 @@ impl RandomRun {
             counts.add_many("dictionaries", cluster.metric(node, "hoard_compression_dictionaries"));
             counts.add_many("near hits", cluster.metric(node, "hoard_near_hits_total"));
         }
-        self.plan.operator.into_iter().for_each(|act| cluster.operate(act));
+        self.plan.end(cluster);
         counts.merge(&cluster.counts());
         counts.merge(&self.plan.settings);
         for (name, count) in transactions.iter().flat_map(|it| &it.counters) {

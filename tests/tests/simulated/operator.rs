@@ -25,8 +25,8 @@ fn the_run_of_one_seed_passes() {
         Act::Alive => "version=5".to_owned(),
         Act::NoJoin => String::new(),
     };
-    let preset = format!("operator={act:?} {needs}").to_lowercase();
+    let preset = format!("full=false operator={act:?} {needs}").to_lowercase();
     getrandom::run_seeded(seed, move || {
-        println!("seed {seed}: {act:?}\ncounts: {}", random_run::run_operator(seed, &preset));
+        println!("seed {seed}: {act:?}\ncounts: {}", random_run::run_ending(seed, &preset));
     });
 }

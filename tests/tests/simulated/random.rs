@@ -68,6 +68,8 @@ const PLANNED: &[&str] = &[
     "PauseTwo",
     "ClockJump",
     "CoreDies",
+    "restarts of all full nodes",
+    "restarts of one full node",
     "drift=true",
     "nodes=1",
     "nodes=2",

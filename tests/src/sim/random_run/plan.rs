@@ -48,8 +48,10 @@ pub(super) struct Plan {
     /// If true, each fault is followed by an outage or faults of disks, and the run ends with a lasting fault.
     pub(super) has_outages: bool,
     pub(super) has_new_addresses: bool,
-    /// The act of an operator, after all checks.
-    pub(super) operator: Option<Act>,
+    /// If true, the cluster is filled and restarted after all checks.
+    ends_full: bool,
+    /// The act of an operator, after that.
+    operator: Option<Act>,
     /// If true, the number of partitions changes during all faults.
     pub(super) has_reshapes: bool,
     /// A step of a reshape at which processes are suspended, instead of the schedule's failpoint.
@@ -100,6 +102,7 @@ impl Plan {
             broken_links: settings.draw("links", &BrokenLinks::CHOICES),
             has_outages,
             has_new_addresses: settings.one_in("new-addresses", 6),
+            ends_full: settings.one_in("full", 3),
             operator: settings.draw("operator", &acts),
             has_reshapes: settings.one_in("reshapes", 3),
             reshape_pause_point: points.get(rng.random_range(0..6)).copied(),
@@ -132,6 +135,14 @@ impl Plan {
     pub(super) fn has_fixed_partitions(&self) -> bool {
         self.config.any_key_database_0 == Sharding::Unsharded
             || !self.has_reshapes && self.config.partitions != Config::PARTITIONS_AUTO
+    }
+
+    /// Executes the parts that replace the data of a stable cluster.
+    pub(super) fn end(&self, cluster: &mut Cluster) {
+        if self.ends_full {
+            cluster.restart_while_full();
+        }
+        self.operator.into_iter().for_each(|act| cluster.operate(act));
     }
 
     /// Starts the first nodes.
