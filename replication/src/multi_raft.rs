@@ -537,7 +537,7 @@ fn has_grown(group: &RaftReplica) -> bool {
 /// excess may be in this replica, and a snapshot that is slower than the writes never ends.
 async fn wait_for_memory(group: &RaftReplica) {
     let until = Instant::now() + MEMORY_WAIT_MAX;
-    while group.state_machine().pressure().excess_bytes > 0 && Instant::now() < until {
+    while group.state_machine().is_making_room() && Instant::now() < until {
         tokio::time::sleep(MEMORY_CHECK_INTERVAL).await;
     }
 }

@@ -141,6 +141,11 @@ pub trait StateMachine: Send + Sync + 'static {
         MemoryPressure::default()
     }
 
+    /// Returns true while this replica's node frees memory for which a snapshot should wait.
+    fn is_making_room(&self) -> bool {
+        false
+    }
+
     /// Size of the state. The log kept for lagging followers grows with it.
     fn bytes(&self) -> u64 {
         0

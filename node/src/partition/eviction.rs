@@ -8,6 +8,9 @@
 //!
 //! A protected database has the policy `noeviction`, so its samples are empty, and no demand makes it evict.
 //!
+//! A leader evicts for a new replica only after its snapshot. Its cold keys still count for the threshold, and stay above the
+//! limit until then. Otherwise the other partitions would give up their hot keys for them.
+//!
 //! Two rules keep the memory bounded. A partition that has cold keys but evicts none is left out of the next
 //! thresholds, so that the others free the memory. And while writes are faster than the evictions in other
 //! partitions, the growing partitions delay them.
@@ -74,6 +77,7 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
                 tokio::time::sleep_until(next_round).await;
             }
             core.evictor.lock().shortage_started = None;
+            core.memory.awaits_snapshots.store(false, Ordering::Relaxed);
         }
     };
     tokio::select! {
@@ -178,7 +182,9 @@ impl Evictor {
             self.next_demand(core, &partitions, &samples, excess_bytes)
         };
         core.memory.is_stalled.store(!may_evict, Ordering::Relaxed);
-        let is_growing = may_evict && excess_bytes - self.excess_bytes_min > growth_bytes_max(core);
+        let is_growing = may_evict
+            && !core.memory.awaits_snapshots.load(Ordering::Relaxed)
+            && excess_bytes - self.excess_bytes_min > growth_bytes_max(core);
         let mut shortages = BTreeMap::<_, Vec<_>>::new();
         for partition in partitions {
             if let Some((node, _)) = routes.leadership_of(partition.id) {
@@ -264,31 +270,43 @@ impl Evictor {
     ) -> (Demand, bool) {
         let is_small = excess_bytes <= growth_bytes_max(core);
         let stall_time_max = if is_small { SMALL_EXCESS_STALL_TIME_MAX } else { STALL_TIME_MAX };
-        // A leader ignores the shortage of a replica that is still being added. A small excess can wait for that.
-        let works = |(partition, sample): &(&&Arc<Partition>, &Sample)| {
-            let replica = partition.replica();
+        let is_current = |(partition, sample): &(&&Arc<Partition>, &Sample)| {
             !sample.scores.is_empty()
-                && self.replicas[&replica].stalled < stall_time_max
-                && (is_small || partition.group.members().voters.contains(&replica))
+                && self.replicas[&partition.replica()].stalled < stall_time_max
         };
-        let mut working: Vec<_> =
-            partitions.iter().zip(samples).filter(works).map(|(_, sample)| sample).collect();
-        let may_evict = !working.is_empty();
-        if !may_evict {
+        let (voting, added): (Vec<_>, Vec<_>) =
+            partitions.iter().zip(samples).filter(is_current).partition(|(it, _)| votes(it));
+        // Only the part that has arrived takes memory.
+        let arrived = Vec::from_iter(added.iter().map(|&(partition, sample)| Sample {
+            bytes: sample.bytes.min(partition.store.lock().bytes()),
+            ..sample.clone()
+        }));
+        let mut working = Vec::from_iter(voting.iter().map(|it| it.1).chain(&arrived));
+        let may_evict = !voting.is_empty() || is_small && !added.is_empty();
+        if working.is_empty() {
             working.extend(samples);
         }
-        let score_min = threshold::score_min(&working, excess_bytes);
+        let mut score_min = threshold::score_min(&working, excess_bytes);
+        // The voters alone must stay within the limit.
+        let arrived_bytes = arrived.iter().map(|it| it.bytes).sum();
+        if (1..excess_bytes).contains(&arrived_bytes) && !voting.is_empty() {
+            let own = threshold::score_min(&working[..voting.len()], excess_bytes - arrived_bytes);
+            score_min = score_min.min(own);
+        }
         let (demand, score_min) = match self.is_random() {
             true => (Demand::Random { part: threshold::random_part(&working, excess_bytes) }, 0),
             false => (Demand::Cold { score_min }, score_min),
         };
         let elapsed =
             self.last_round.map_or(Duration::ZERO, |it| it.at.elapsed().min(ROUND_INTERVAL));
-        for (replica, sample) in partitions.iter().map(|it| it.replica()).zip(samples) {
-            let state = self.replicas.entry(replica).or_default();
-            let has_cold_keys = sample.scores.last().is_some_and(|&score| score >= score_min);
-            state.stalled = if has_cold_keys { state.stalled + elapsed } else { Duration::ZERO };
+        let has_cold_keys = |it: &Sample| it.scores.last().is_some_and(|&score| score >= score_min);
+        for (partition, sample) in partitions.iter().zip(samples) {
+            let state = self.replicas.entry(partition.replica()).or_default();
+            let is_due = has_cold_keys(sample) && votes(partition);
+            state.stalled = if is_due { state.stalled + elapsed } else { Duration::ZERO };
         }
+        let awaits_snapshots = !added.is_empty() && !voting.iter().any(|it| has_cold_keys(it.1));
+        core.memory.awaits_snapshots.store(awaits_snapshots, Ordering::Relaxed);
         (demand, may_evict)
     }
 
@@ -313,6 +331,10 @@ impl Evictor {
             }));
         }
     }
+}
+
+fn votes(partition: &Partition) -> bool {
+    partition.group.members().voters.contains(&partition.replica())
 }
 
 fn growth_bytes_max(core: &PartitionContext) -> u64 {

@@ -4,11 +4,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use scatterhoard_node::ClusterVersion;
+use scatterhoard_node::settings::Config;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_store::Policy;
 use scatterhoard_tests::sim::{Cluster, Connection};
 
 use super::databases::{connect, leader_of, send};
+use super::shared_policy::set_own_policy;
 
 const SECOND: Duration = Duration::from_secs(1);
 pub(super) const LIMIT_BYTES: u64 = 4 << 20;
@@ -118,6 +120,29 @@ fn busy_keys_survive_while_a_new_node_gets_the_snapshot_of_a_full_cache() {
     cluster.heal();
     cluster.wait_stable();
     assert!(keys_count(&mut cluster, &cache) < 3500);
+}
+
+#[test]
+fn hot_keys_survive_the_join_of_a_smaller_node() {
+    for policy in [Policy::AllKeysAdaptive, Policy::AllKeysLru] {
+        let builder = Cluster::builder(3).partitions(Config::PARTITIONS_AUTO);
+        let mut cluster = builder.maxmemory(LIMIT_BYTES / 4, policy).build(3211);
+        assert!(cluster.limit_memory(LIMIT_BYTES));
+        let cache = connect(&mut cluster, 1, 0);
+        write(&mut cluster, &cache, 100..3500, 950);
+        cluster.wait(2 * SECOND);
+        write(&mut cluster, &cache, 0..100, 950);
+        let small = cluster.join();
+        cluster.slow_down(small, Duration::from_millis(10));
+        let mut lost_count = 0;
+        cluster.wait_until("it has its share", |it| {
+            let values = it.send_command_per_key(&cache, 0..100, |key| format!("GET key:{key}"));
+            lost_count = values.iter().filter(|it| *it == "nil").count();
+            it.is_stable() && (1..=LIMIT_BYTES / 4).contains(&used_bytes(it, small))
+        });
+        assert!(keys_count(&mut cluster, &cache) < 2500);
+        assert!(lost_count <= 2, "{policy}: {lost_count} hot keys are evicted");
+    }
 }
 
 #[test]
@@ -269,10 +294,7 @@ fn a_sole_replica_reaches_a_much_lower_limit_while_it_is_written() {
 fn a_partition_that_does_not_evict_its_old_keys_does_not_stop_the_others() {
     let faults: [fn(&mut Cluster, usize); 2] = [
         |cluster, node| cluster.hold_tasks_at(node, Failpoint::BeforePropose),
-        |cluster, node| {
-            let settings = "CONFIG SET maxmemory 0 maxmemory-policy noeviction";
-            assert_eq!(send(cluster, (node, 0), settings), "OK");
-        },
+        |cluster, node| set_own_policy(cluster, node, "noeviction maxmemory 0"),
     ];
     for fault in faults {
         let (mut cluster, [new, old, _]) = cluster(3, Policy::AllKeysLru, 3208);
