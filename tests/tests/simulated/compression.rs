@@ -20,6 +20,7 @@ fn builder(nodes_count: usize, policy: Policy) -> ClusterBuilder {
         compression: Compression::Dictionary,
         partitions: 2,
         active_defrag: false,
+        divide_plain_multi: true,
         ..Config::default()
     };
     Cluster::builder(nodes_count).config(config).maxmemory(LIMIT_BYTES, policy)
@@ -68,6 +69,59 @@ fn restarts_of_a_full_cache_keep_its_keys() {
     fill(&mut cluster, 3000..6000);
     assert!((3000..6000).contains(&keys_count(&mut cluster)));
     assert!((1..=3).all(|node| used_bytes(&mut cluster, node) <= LIMIT_BYTES));
+}
+
+#[test]
+fn a_node_keeps_its_mode_until_a_start_names_another() {
+    let mode = |cluster: &mut Cluster| send(cluster, (1, 0), "CONFIG GET compression");
+    let plain = |count| Cluster::builder(count).maxmemory(LIMIT_BYTES, Policy::AllKeysLru);
+    for builder in [plain(3), plain(1).persistence(PersistenceMode::EverySecond)] {
+        let mut cluster = builder.build(7003);
+        for node in cluster.nodes() {
+            assert_eq!(send(&mut cluster, (node, 0), "CONFIG SET Compression dictionary"), "OK");
+        }
+        fill(&mut cluster, 0..2000);
+        if cluster.has_disk(1) {
+            cluster.delete_state(1);
+        }
+        cluster.restart_with(1, |_| {});
+        assert_eq!(keys_count(&mut cluster), 2000);
+        assert!(mode(&mut cluster).contains("dictionary"));
+        assert_eq!(send(&mut cluster, (1, 0), "FLUSHALL"), "OK");
+        cluster.restart_with(1, |it| it.set("compression", "no").unwrap());
+        cluster.wait_stable();
+        assert!(mode(&mut cluster).contains("no"));
+    }
+}
+
+#[test]
+fn no_request_collects_far_more_than_maxmemory() {
+    let mut cluster = builder(2, Policy::NoEviction).build(7004);
+    let value = "0".repeat(60_000);
+    for database in [0, 1] {
+        for key in ["a", "b"] {
+            assert_eq!(send(&mut cluster, (1, database), &format!("SET {key} {value}")), "OK");
+        }
+    }
+    cluster.wait(3 * SECOND);
+    let connection = connect(&mut cluster, 1, 1);
+    cluster.send_command_per_key(&connection, 0..600, |key| format!("COPY a k{key}"));
+    cluster.send_command_per_key(&connection, 0..600, |key| format!("RPUSH l {key}"));
+    let many = format!("MGET{}", String::from_iter((0..600).map(|key| format!(" k{key}"))));
+    let requests = [
+        ((1, 1), many.clone()),
+        ((2, 1), many.clone()),
+        ((1, 1), format!("{many}{}", " m".repeat(17_000))),
+        ((1, 1), format!("MULTI\n{many}\nEXEC")),
+        ((1, 1), "SORT l GET k*".to_owned()),
+        ((1, 1), format!("MULTI\n{}EXEC", "GET b\n".repeat(600))),
+        ((1, 0), format!("MGET{}", " a b".repeat(300))),
+        ((1, 0), format!("MULTI\n{}EXEC", "GET a\nGET b\n".repeat(300))),
+    ];
+    for (target, request) in requests {
+        let reply = send(&mut cluster, target, &request);
+        assert!(reply.contains("the reply would be too large"), "{request:.20}: {reply:.80}");
+    }
 }
 
 #[test]

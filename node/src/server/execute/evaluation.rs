@@ -23,7 +23,7 @@ use tokio::time::Instant;
 pub(crate) use self::commands::{check_keyspace_command, put_page, put_time};
 use super::job_request::{Body, JobRequest};
 use super::local_read::Room;
-use super::reply_size::{expanded_bytes_max, reply_bytes_max};
+use super::reply_size::{JobReplies, expanded_bytes_max, reply_bytes_max};
 use super::result::{CommandResult, Message};
 use super::round::{READY_BYTES_MAX, Round};
 use super::script_user::ScriptUser;
@@ -102,6 +102,7 @@ pub(crate) fn submit(
         lookups: Lookups::NONE,
         held_bytes: 0,
         has_tracked_keys: false,
+        replies: JobReplies::of(round),
         share: BudgetShare::new(&round.core.clients.buffers),
     };
     (partition.submit_job(bytes, Box::new(job), source), PendingResults(receiver))
@@ -126,6 +127,7 @@ struct Evaluation {
     /// Size of the replies and the messages.
     held_bytes: usize,
     has_tracked_keys: bool,
+    replies: Option<JobReplies>,
     share: BudgetShare,
 }
 
@@ -342,6 +344,7 @@ struct Evaluator<'e> {
     long_time: Duration,
     value_bytes_max: usize,
     reply_bytes_max: usize,
+    replies: Option<&'e JobReplies>,
     /// In the sharded database: the slot of the first key, which all others must share.
     slot: Option<Slot>,
     /// True for a request of the sharded database that can be divided by its keys. They may be in any slot.
@@ -385,6 +388,7 @@ impl<'e> Evaluator<'e> {
             value_bytes_max: job.core.shared.value_bytes_max(),
             reply_bytes_max: reply_bytes_max(&job.core, job.caller.origin)
                 .min(expanded_bytes_max(&job.core)),
+            replies: job.replies.as_ref(),
             slot: None,
             may_span_slots: false,
             has_crossed_slots: false,
@@ -534,7 +538,9 @@ impl<'e> Evaluator<'e> {
         {
             return Err(Abort::TooManyWrites);
         }
-        if reply_bytes > self.reply_bytes_max { Err(Abort::ReplyTooBig) } else { Ok(()) }
+        let fits = reply_bytes <= self.reply_bytes_max
+            && self.replies.is_none_or(|it| it.grow_to(reply_bytes));
+        fits.then_some(()).ok_or(Abort::ReplyTooBig)
     }
 
     /// The decision about the reply to a read.

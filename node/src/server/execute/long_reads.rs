@@ -8,14 +8,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use scatterhoard_command::{Command, OwnedCommand};
 use scatterhoard_resp::{Args, Protocol};
-use scatterhoard_store::DetachedKeys;
+use scatterhoard_store::{DetachedKeys, Read};
 use tokio::sync::Semaphore;
 
 use super::local_read::{Room, admit};
 use super::long_replies::encode_now;
+use super::reply_size::expanded_bytes_max;
 use crate::clock::WallClock as _;
 use crate::outcome::ReplyKind;
 use crate::partition::long_work::off_loop;
+use crate::server::buffer::BudgetShare;
 use crate::server::context::ServerContext;
 use crate::server::errors::ErrorReply;
 
@@ -81,6 +83,10 @@ impl LongRead {
         let Ok(Command::Read(read)) = self.request.command() else {
             unreachable!("it was parsed as a read");
         };
+        let Some(_share) = reserve_expansion(&self.core, &self.keys, read, self.reply_bytes_max)
+        else {
+            return Some(Err(ErrorReply::ReplyTooBig));
+        };
         let measured = match elements_max {
             Some(elements_max) => self.keys.try_read(read, elements_max)?,
             None => self.keys.read(read),
@@ -94,4 +100,21 @@ impl LongRead {
         encode_now(&mut encoded, self.protocol, (&reply, bytes));
         Some(Ok((ReplyKind::of(&reply), encoded.into())))
     }
+}
+
+/// Reserves the memory in which a read expands its values, before it does. `None`: that exceeds a limit, or the budget of all clients.
+pub(super) fn reserve_expansion(
+    core: &ServerContext,
+    copies: &DetachedKeys,
+    read: &Read<'_>,
+    reply_bytes_max: usize,
+) -> Option<BudgetShare> {
+    let bytes = match read {
+        Read::GetMany { keys } if copies.expanded_bytes() > 0 => copies.values_bytes(keys),
+        _ => 0,
+    };
+    let mut share = BudgetShare::new(&core.clients.buffers);
+    // The values, and their encoding.
+    (bytes <= reply_bytes_max.min(expanded_bytes_max(core)) && share.resize(2 * bytes).is_ok())
+        .then_some(share)
 }

@@ -1,9 +1,13 @@
 //! Size limits of replies. A request of a few bytes can contain the same key of a large value a thousand
 //! times, so the size of a reply is measured before its values are copied.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use scatterhoard_ring::Feature;
 use scatterhoard_store::LONG_REPLY_BYTES_MAX;
 
+use super::round::{READY_BYTES_MAX, Round};
 use crate::origin::Origin;
 #[cfg(doc)]
 use crate::peer::forward::REPLIES_BYTES_MAX;
@@ -18,6 +22,9 @@ const REPLY_BYTES_MAX: usize = 256 << 20;
 /// [`REPLIES_BYTES_MAX`] of earlier replies, and those of a batch. Together they fit into a message, which
 /// may be 16 MiB larger than a value.
 const PEER_REPLY_EXTRA_BYTES: usize = 8 << 20;
+
+/// A request may expand this much in addition to half of `maxmemory`. With the buffers that were just freed, it can take four times as much.
+const EXPANDED_EXTRA_BYTES: usize = 32 << 20;
 
 /// Returns true if a reply of this size may be sent on this port.
 #[inline]
@@ -37,6 +44,47 @@ pub(crate) fn long_reply_bytes_max(core: &ServerContext, origin: Origin) -> usiz
             (core.shared.value_bytes_max() + PEER_REPLY_EXTRA_BYTES).min(REPLY_BYTES_MAX)
         }
         Origin::Cluster | Origin::AnyKey | Origin::Peer => LONG_REPLY_BYTES_MAX,
+    }
+}
+
+/// Maximum plain size of the strings that one request collects. The machine was chosen for `maxmemory`, which limits plain values by
+/// itself. Compressed ones, of this node or another, can have a thousand times that size.
+pub(crate) fn expanded_bytes_max(core: &ServerContext) -> usize {
+    let may_expand = core.partitions.compressor.is_on() || core.partitions.memory.has_compression();
+    match core.shared.settings.maxmemory() {
+        limit @ 1.. if may_expand => {
+            (limit as usize / 2 + EXPANDED_EXTRA_BYTES).min(LONG_REPLY_BYTES_MAX)
+        }
+        _ => LONG_REPLY_BYTES_MAX,
+    }
+}
+
+/// The part of a job in [`expanded_bytes_max`]. The jobs of a round share that limit, because they run side by side: a divided
+/// transaction has one in each partition.
+pub(super) struct JobReplies {
+    round_bytes: Arc<AtomicUsize>,
+    own_bytes: AtomicUsize,
+    bytes_max: usize,
+}
+
+impl JobReplies {
+    /// `None`: compression lowers no limit.
+    pub(super) fn of(round: &Round) -> Option<Self> {
+        let bytes_max = expanded_bytes_max(&round.core);
+        (bytes_max < LONG_REPLY_BYTES_MAX).then(|| Self {
+            round_bytes: Arc::clone(round.job_replies_bytes.get_or_init(Arc::default)),
+            own_bytes: AtomicUsize::new(0),
+            bytes_max,
+        })
+    }
+
+    /// Returns true if a reply may grow to this size. A short one always may.
+    pub(super) fn grow_to(&self, bytes: usize) -> bool {
+        if bytes < READY_BYTES_MAX {
+            return true;
+        }
+        let more = bytes.saturating_sub(self.own_bytes.fetch_max(bytes, Ordering::Relaxed));
+        self.round_bytes.fetch_add(more, Ordering::Relaxed) + more <= self.bytes_max
     }
 }
 

@@ -1,6 +1,7 @@
 //! The state that the runs of one batch share: their sender, their time, the replies so far, and their limits.
 
-use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::{Arc, OnceLock};
 
 use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::encode_reply;
@@ -40,6 +41,8 @@ pub(crate) struct Round {
     pub(crate) read_work_bytes: usize,
     /// They are counted together, at the end of the round.
     pub(crate) lookups: Lookups,
+    /// See [`super::reply_size::JobReplies`].
+    pub(super) job_replies_bytes: OnceLock<Arc<AtomicUsize>>,
     /// True if the last command alone fills the round with its work.
     pub(crate) has_long_command: bool,
     /// Memory to prepare for the next command, after the round.
@@ -66,6 +69,7 @@ impl Round {
             writes_bytes: 0,
             read_work_bytes: 0,
             lookups: Lookups::NONE,
+            job_replies_bytes: OnceLock::new(),
             has_long_command: false,
             prefault_bytes: 0,
             tries_count: 0,
@@ -86,6 +90,7 @@ impl Round {
     pub(crate) fn clear(&mut self) {
         self.context.count_lookups(&self.core.shared.stats, std::mem::take(&mut self.lookups));
         self.ready.clear();
+        self.job_replies_bytes.take();
         if self.ready.capacity() > IDLE_BYTES_MAX {
             self.ready = Vec::new();
         }

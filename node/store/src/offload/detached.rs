@@ -44,6 +44,7 @@ pub struct DetachedKeys {
     draws_count: AtomicU64,
     /// Size of the keys and values, without shared nodes.
     copied_bytes: usize,
+    expanded_bytes: usize,
 }
 
 impl Store {
@@ -134,7 +135,15 @@ impl DetachedKeys {
     fn new<'k>(source: &Reader<'_>, keys: impl Iterator<Item = &'k [u8]>) -> Self {
         let Reader { seed, now, value_bytes_max, .. } = *source;
         let (table, draws_count) = (SlotTable::new(seed), AtomicU64::new(source.random_seed()));
-        let mut detached = Self { table, seed, now, value_bytes_max, draws_count, copied_bytes: 0 };
+        let mut detached = Self {
+            table,
+            seed,
+            now,
+            value_bytes_max,
+            draws_count,
+            copied_bytes: 0,
+            expanded_bytes: 0,
+        };
         keys.for_each(|key| detached.add(source, key, |item| Item::new(item.parts())));
         detached
     }
@@ -145,8 +154,26 @@ impl DetachedKeys {
             && let Some(item) = source.find_and_touch(key)
         {
             self.copied_bytes += key.len() + item.value_len();
+            if item.is_compressed() {
+                self.expanded_bytes += item.value_len();
+            }
             self.table.insert(hash, copy(item));
         }
+    }
+
+    /// The plain size of the copied values that are compressed in their store.
+    #[must_use]
+    pub const fn expanded_bytes(&self) -> usize {
+        self.expanded_bytes
+    }
+
+    /// An upper bound of the size of the reply to `MGET`. It expands no value.
+    #[must_use]
+    pub fn values_bytes(&self, keys: &[&[u8]]) -> usize {
+        let reader = self.reader();
+        let strings =
+            keys.iter().filter_map(|key| reader.find(key)).filter(|it| it.kind().is_string());
+        (1 + keys.len()) * reply_bytes(&Reply::Nil) + strings.map(Item::value_len).sum::<usize>()
     }
 
     /// Executes a read. `None`: it has more than about `elements_max` elements.

@@ -33,6 +33,7 @@ impl Evaluator<'_> {
             let _share;
             let measured = match &keys {
                 Ok(keys) => {
+                    evaluator.check_size(keys.expanded_bytes())?;
                     _share =
                         reserve_expansion(evaluator.core, keys, read, evaluator.reply_bytes_max)
                             .ok_or(Abort::ReplyTooBig)?;

@@ -16,6 +16,7 @@ use crate::clock::WallClock as _;
 use crate::origin::Origin;
 use crate::partition::job::Place;
 use crate::server::errors::put_error_reply;
+use crate::server::execute::reply_size::expanded_bytes_max;
 use crate::server::execute::script_cache::with_engine;
 use crate::stats::ErrorCode;
 
@@ -25,6 +26,9 @@ const INLINE_MEMORY_BYTES: usize = 4 << 20;
 
 /// Memory of a script in the background, in addition to two of the largest values.
 const MEMORY_EXTRA_BYTES: usize = 128 << 20;
+
+/// A script can have expanded values in the reply of a call, in Lua, and in its own reply.
+const EXPANDED_COPIES_COUNT: usize = 3;
 
 /// Monitors do not see further calls of a request after lines of this size.
 const MONITORED_BYTES_MAX: usize = 4 << 20;
@@ -109,7 +113,8 @@ impl Evaluator<'_> {
         }
         let memory_bytes_max = match self.place {
             Place::Inline { .. } => INLINE_MEMORY_BYTES,
-            Place::Background => 2 * self.value_bytes_max + MEMORY_EXTRA_BYTES,
+            Place::Background => (2 * self.value_bytes_max + MEMORY_EXTRA_BYTES)
+                .min(EXPANDED_COPIES_COUNT * expanded_bytes_max(self.core)),
         };
         let (keys, args, random_seed) = (call.keys(), call.args(), self.core.shared.rng.next_u64());
         let invocation =
