@@ -165,6 +165,7 @@ async fn a_peer_receives_only_the_replies_that_fit() {
     assert_eq!(done(&node, &[b"SET", b"k", &value]).await, b"+OK\r\n");
     let response = forward(&node, Vec::new(), &request(&[b"GET", b"k"]).repeat(4)).await;
     let each = 1 + 4 + 10 + value.len() + 2;
-    assert_eq!(response.len(), 2 * each);
+    let hits_and_misses = 1 + 4 + 2 * 8;
+    assert_eq!(response.len(), 2 * each + hits_and_misses);
     node.shutdown().await;
 }
