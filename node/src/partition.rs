@@ -1,6 +1,7 @@
 //! One replica of a partition on this node: its Raft group, its store, and the queue of writes for its log.
 
 pub(crate) mod admission;
+mod barrier;
 pub(crate) mod capacity;
 pub(crate) mod compression;
 pub(crate) mod context;

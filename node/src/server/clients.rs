@@ -85,6 +85,22 @@ struct ClientPause {
     until: Instant,
 }
 
+/// See [`Clients::hold_writes`].
+pub(crate) struct WriteHold<'a> {
+    clients: &'a Clients,
+    earlier: Option<ClientPause>,
+}
+
+impl Drop for WriteHold<'_> {
+    fn drop(&mut self) {
+        // Of two holds, the later one must not bring back the other.
+        self.clients.pause.send_modify(|pause| {
+            *pause = pause.and(self.earlier);
+            self.clients.paused.store(pause.is_some(), Ordering::Relaxed);
+        });
+    }
+}
+
 /// Shared state of one client.
 pub(crate) struct Client {
     pub(crate) id: u64,
@@ -307,6 +323,13 @@ impl Clients {
             *pause = Some(ClientPause { scope, until });
             self.paused.store(true, Ordering::Relaxed);
         });
+    }
+
+    /// Pauses writes until the result is dropped. An earlier pause then continues.
+    pub(crate) fn hold_writes(&self) -> WriteHold<'_> {
+        let earlier = *self.pause.borrow();
+        self.pause(PauseScope::Writes, Instant::now() + Duration::from_hours(24));
+        WriteHold { clients: self, earlier }
     }
 
     /// Ends the pause.

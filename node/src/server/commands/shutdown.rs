@@ -6,17 +6,18 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use scatterhoard_command::{PauseScope, Shutdown};
+use futures_util::future::join_all;
+use scatterhoard_command::Shutdown;
 use scatterhoard_resp::Encoder;
-use tokio::time::{Instant, sleep};
-use tracing::info;
+use tokio::time::timeout;
+use tracing::{info, warn};
 
 use super::ConnectionState;
 use super::persistence::saves;
 use crate::admin::startup;
 
-/// The pause of writes is renewed, so that it ends by itself if the save fails or the client is killed.
-const PAUSE_TIME: Duration = Duration::from_secs(1);
+/// Time for the writes in progress: the default `shutdown-timeout` of Redis.
+const WRITES_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Reason why the command has no effect.
 #[derive(Debug, thiserror::Error)]
@@ -43,12 +44,7 @@ impl ConnectionState {
     /// Returns only after an error. Otherwise the connection ends with the node.
     pub(super) async fn shut_down(&self, command: Shutdown, reply: &mut Encoder<'_>) {
         self.client.set_blocked(true);
-        let pauses = !self.core.shared.is_persistent();
-        let Err(error) = tokio::select! {
-            biased;
-            result = self.stop_node(command) => result,
-            never = self.pause_writes(), if pauses && command != Shutdown::Stop => Ok(never),
-        };
+        let Err(error) = self.stop_node(command).await;
         self.client.set_blocked(false);
         self.put_error_text(reply, &error.to_string());
     }
@@ -56,14 +52,17 @@ impl ConnectionState {
     async fn stop_node(&self, command: Shutdown) -> Result<Infallible, ShutdownError> {
         self.check_shutdown()?;
         let core = &self.core;
+        let _hold;
         match command {
             Shutdown::Abort if *core.stop_request.borrow() => return Err(ShutdownError::Stopping),
             Shutdown::Abort => return Err(ShutdownError::NotStopping),
             Shutdown::Stop => {}
-            // A part of the keys must not replace the dump.
-            _ if core.shared.settings.is_importing() || startup::is_loading(&core.admin) => {}
+            // The dump has all keys.
+            _ if core.shared.settings.is_importing() => {}
             Shutdown::Save | Shutdown::TrySave => {
-                if !saves::save_last(core, self.origin).await && command == Shutdown::Save {
+                // Without a data folder, a write after the start of the last save would be lost.
+                _hold = (!core.shared.is_persistent()).then(|| core.clients.hold_writes());
+                if !self.save_all_writes().await && command == Shutdown::Save {
                     return Err(ShutdownError::NotSaved);
                 }
             }
@@ -87,11 +86,19 @@ impl ConnectionState {
         }
     }
 
-    /// Without a data folder, a write after the start of the last save would be lost.
-    async fn pause_writes(&self) -> Infallible {
-        loop {
-            self.core.clients.pause(PauseScope::Writes, Instant::now() + PAUSE_TIME);
-            sleep(PAUSE_TIME / 10).await;
+    /// Returns false after a failure, which is logged.
+    async fn save_all_writes(&self) -> bool {
+        let core = &self.core;
+        if startup::is_loading(&core.admin) {
+            warn!("no save before the keys are loaded");
+            return false;
         }
+        let led = core.partitions.routing.load().all_led();
+        let queued = join_all(led.iter().map(|it| it.wait_for_queued_writes()));
+        if !timeout(WRITES_WAIT_MAX, queued).await.is_ok_and(|ended| !ended.contains(&false)) {
+            warn!("no save: writes or scripts are still in progress");
+            return false;
+        }
+        saves::save_last(core, self.origin).await
     }
 }

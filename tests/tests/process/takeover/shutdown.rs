@@ -47,6 +47,24 @@ fn shutdown_ends_the_process_and_the_next_start_has_the_keys() {
 }
 
 #[test]
+fn the_last_save_has_the_writes_of_a_running_script() {
+    let mut site = Site::new("save ''");
+    site.start_until_ready();
+    let mut writer = Connection::open(site.addr(), TIMEOUT).unwrap();
+    let script = "local t = redis.call('TIME')[1] redis.log(redis.LOG_WARNING, 'script runs') \
+                  while redis.call('TIME')[1] - t < 2 do end return redis.call('INCR', 'n')";
+    let request = format!("EVAL \"{script}\" 1 n\r\n");
+    writer.send_raw(request.as_bytes()).unwrap();
+    site.wait_for_log("script runs");
+    let mut client = Connection::open(site.addr(), TIMEOUT).unwrap();
+    assert_eq!(client.call(&[b"SHUTDOWN", b"SAVE"]).ok(), None);
+    assert_eq!(writer.receive().ok(), Some(Value::Integer(1)));
+    wait_until("the node exits", TIMEOUT, || site.cluster.exit_status(0).is_some());
+    site.start_until_ready();
+    assert_eq!(site.server().number("INCR n"), 2);
+}
+
+#[test]
 fn a_refused_shutdown_leaves_the_node_running() {
     let mut site = Site::new("");
     let dir = site.path("files");
