@@ -25,6 +25,7 @@ const NOTE_PREFIX: &str = "started-";
 pub(super) struct StartRecord {
     pub(super) process: NodeId,
     is_listed: AtomicBool,
+    has_failed: AtomicBool,
     /// See [`Folder::require_map`].
     map_epoch: Mutex<Epoch>,
     /// The names of the notes in the folder.
@@ -48,7 +49,13 @@ impl StartRecord {
             node.time_ceiling_ms = node.time_ceiling_ms.max(ceiling_ms);
             notes.push(name.clone());
         }
-        Self { process, is_listed: false.into(), map_epoch: Mutex::default(), notes: notes.into() }
+        Self {
+            process,
+            is_listed: false.into(),
+            has_failed: false.into(),
+            map_epoch: Mutex::default(),
+            notes: notes.into(),
+        }
     }
 }
 
@@ -60,10 +67,15 @@ impl Folder {
             && self.map().is_none_or(|saved| !saved.persistence.is_on() || saved.epoch >= epoch)
     }
 
-    /// Returns true if the start is not recorded, and the disk is full, has failed, or hangs.
+    /// Returns true if the start is not recorded, and the disk is full, has failed, or hangs. It then stays true until the record:
+    /// scripts no longer wait after a failure, so their writes must be refused.
     pub(super) fn has_start_failed(&self) -> bool {
+        if self.is_start_recorded() {
+            return false;
+        }
         let has_error = self.statistics.lock().last_error.is_some();
-        (has_error || self.changes.hangs()) && !self.is_start_recorded()
+        let fails = has_error || self.changes.hangs();
+        self.start.has_failed.fetch_or(fails, Ordering::SeqCst) || fails
     }
 
     /// Makes the map of this epoch, or a later one, a part of the record of the start.
