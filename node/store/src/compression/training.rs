@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
 use super::codec::Codec;
+use crate::table::key_hash::KeyHash;
 
 /// With this many dictionaries, a review only chooses among them: to give one up would let its values grow. Each takes about half a
 /// megabyte with its tables.
@@ -228,9 +229,8 @@ impl Review {
             }
             Some(_) | None => &all,
         };
-        let held_out = Vec::from_iter(samples.iter().copied().step_by(HELD_OUT_INTERVAL));
-        let others = samples.chunks(HELD_OUT_INTERVAL).flat_map(|chunk| &chunk[1..]);
-        let trained = has_room.then(|| train(&Vec::from_iter(others.copied()))).flatten();
+        let (held_out, others) = hold_out(samples);
+        let trained = has_room.then(|| train(&others)).flatten();
         let was_skipped = has_room && trained.is_none();
         let mut best = shrinkage(&self.codec, &held_out);
         let mut codec = None;
@@ -273,4 +273,17 @@ fn total_bytes(samples: &[&[u8]]) -> usize {
 fn first_bytes<'s, 'v>(samples: &'s [&'v [u8]], bytes: usize) -> &'s [&'v [u8]] {
     let starts = samples.iter().scan(0, |end, it| Some(std::mem::replace(end, *end + it.len())));
     &samples[..starts.take_while(|&start| start < bytes).count()]
+}
+
+/// Separates the samples that judge a training from the others. Their positions are irregular: kinds of values may alternate,
+/// and a kind that is only held out would make each dictionary look useless.
+fn hold_out<'a>(samples: &[&'a [u8]]) -> (Vec<&'a [u8]>, Vec<&'a [u8]>) {
+    let mut held_out = Vec::new();
+    let mut others = Vec::new();
+    for (number, chunk) in (0_u64..).zip(samples.chunks(HELD_OUT_INTERVAL)) {
+        let at = KeyHash::new(&number.to_le_bytes(), 0).0 as usize % chunk.len();
+        held_out.push(chunk[at]);
+        others.extend(chunk[..at].iter().chain(&chunk[at + 1..]));
+    }
+    (held_out, others)
 }

@@ -212,6 +212,13 @@ fn values_that_do_not_shrink_are_rarely_tried_until_others_arrive() {
 }
 
 #[test]
+fn a_dictionary_learns_all_kinds_that_alternate() {
+    let (mut p, mut node) = start(Compression::Dictionary);
+    node.fill(&mut p, 0..2000, |it| record(it % 8)(it));
+    assert!(ratio(&p.store) > 3.0, "{}", ratio(&p.store));
+}
+
+#[test]
 fn random_values_do_not_delay_the_dictionary_for_the_next_ones() {
     let (mut p, mut node) = start(Compression::Dictionary);
     node.fill(&mut p, 0..1000, |it| noise(it, 1350));
