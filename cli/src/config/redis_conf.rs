@@ -84,6 +84,7 @@ fn begin(path: &Path, loader: files::Loader, flags: &Layer) -> Directives {
         flags: flags.clone(),
         layer: Layer::default(),
         stated: Vec::new(),
+        own_lines: Vec::new(),
         known: vec!["include"],
     }
 }

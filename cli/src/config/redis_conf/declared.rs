@@ -20,6 +20,7 @@ pub(super) fn read_own_names(conf: &mut Directives) {
             ValueForm::List => read_list(conf, name),
         }
     }
+    conf.own_lines = conf.layer.names().collect();
     conf.flags = conf.flags.clone().with_fallback(std::mem::take(&mut conf.layer));
 }
 

@@ -98,6 +98,8 @@ pub(super) struct Directives {
     pub(super) layer: Layer,
     /// The flags for which the file has a line.
     pub(super) stated: Vec<&'static str>,
+    /// Those of `flags` that are lines of the file.
+    pub(super) own_lines: Vec<&'static str>,
     /// The names that have been asked for.
     pub(super) known: Vec<&'static str>,
 }
@@ -163,6 +165,14 @@ impl Directives {
 
     /// Translates a directive into a flag.
     pub(super) fn flag(&mut self, at: At, name: &'static str, value: impl AsRef<OsStr>) {
+        let is_argument =
+            at.0.is_some_and(|it| self.list[it].location == super::arguments::LOCATION);
+        if is_argument && self.own_lines.contains(&name) {
+            return self.error(
+                at,
+                format!("the line `{name}` of the file would override it; use --{name}"),
+            );
+        }
         if self.flags.has(name) {
             return self.applied(at, format!("overridden by --{name}"));
         }

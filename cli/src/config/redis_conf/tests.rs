@@ -233,6 +233,14 @@ fn every_flag_is_a_directive() {
 }
 
 #[test]
+fn a_line_of_the_file_overrides_no_argument() {
+    let args = ["hoard", "node", "--appendonly", "yes", "--appendfsync", "always"].map(Into::into);
+    let (_, arguments) = arguments::split(&args);
+    let result = translate(Path::new("f"), b"fsync snapshot", &arguments, &Layer::default());
+    assert!(result.settings.unwrap_err().to_string().contains("use --fsync"));
+}
+
+#[test]
 fn only_the_lines_of_a_file_count_as_given() {
     for (text, expected) in [
         ("hz 10", ""),

@@ -18,9 +18,19 @@ pub(super) static GROUPS: &[Group] = &[
     Group {
         reason: "it tunes OpenSSL, and restricts no client",
         is_fixed: false,
-        accepted: &[],
-        refused: "tls-auto-reload-interval tls-dh-params-file tls-prefer-server-ciphers \
-                  tls-session-cache-size tls-session-cache-timeout tls-session-caching",
+        accepted: &[
+            ("tls-session-cache-size", "", Integer(0, INT_MAX)),
+            ("tls-session-cache-timeout", "", Integer(0, INT_MAX)),
+            ("tls-session-caching", "", Only("yes")),
+        ],
+        refused: "tls-auto-reload-interval tls-dh-params-file tls-prefer-server-ciphers",
+    },
+    Group {
+        reason: "a write always waits for a majority of the replicas",
+        is_fixed: false,
+        // 0 would turn the minimum off.
+        accepted: &[("min-replicas-max-lag min-slaves-max-lag", "", Integer(1, INT_MAX))],
+        refused: "",
     },
     Group {
         reason: "nodes replicate with Raft",

@@ -226,7 +226,7 @@ impl ConnectionState {
                 continue;
             }
             let current = known.iter().find(|it| it.0 == name).map(|it| it.1.as_bytes());
-            let is_unchanged = current.is_some_and(|it| it.eq_ignore_ascii_case(value));
+            let is_unchanged = current.is_some_and(|it| is_same_value(it, value));
             match parse_change(&self.core, &name, value) {
                 Some(Ok(_)) if name == "maxmemory-policy" => {
                     parsed.policy = String::from_utf8_lossy(value).parse().ok();
@@ -274,6 +274,12 @@ impl ConnectionState {
             );
         }
     }
+}
+
+/// Sizes may have different units.
+fn is_same_value(one: &[u8], other: &[u8]) -> bool {
+    one.eq_ignore_ascii_case(other)
+        || parse_bytes(one).is_ok_and(|bytes| parse_bytes(other).ok() == Some(bytes))
 }
 
 fn is_lower_limit(core: &ServerContext, text: &[u8]) -> bool {
@@ -455,6 +461,7 @@ fn descriptions(core: &ServerContext, origin: Origin) -> Vec<(&'static str, Stri
         ("databases", if cluster { 1 } else { Database::COUNT }.to_string()),
         ("io-threads", "1".to_owned()),
         ("min-replicas-to-write", timers.replicas_min.saturating_sub(1).to_string()),
+        ("min-slaves-to-write", timers.replicas_min.saturating_sub(1).to_string()),
         ("name", core.shared.name.to_string()),
         ("sharded-database", sharded.map(|it| it.to_string()).unwrap_or_default()),
     ]

@@ -186,6 +186,7 @@ fn config_accepts_tuning_but_no_promise_of_safety_or_access() {
             "repl-backlog-size 4194304 repl-diskless-load swapdb replica-lazy-flush yes",
         ),
         ("SET replica-read-only no cluster-require-full-coverage no io-threads 1", "OK"),
+        ("SET min-slaves-to-write 0 min-slaves-max-lag 5 tls-session-cache-size 9", "OK"),
     ] {
         assert_eq!(config(&machine, args), expected);
     }
