@@ -214,6 +214,16 @@ class Files(Case):
             self.assertEqual(permissions(before), before)
             self.assertEqual([it for it in self.data.rglob("*") if it.is_file() and it.stat().st_uid == 0], [])
 
+    def test_a_file_names_folders_relative_to_its_dir_and_a_shared_one_keeps_its_owner(self):
+        write_redis_volume(self.data / "redis", user=0)
+        (self.data / "redis/store").mkdir(0o700)
+        (self.data / "run").mkdir()
+        (self.data / "run").chmod(0o1777)
+        write_private(self.data / "redis.conf", "requirepass pw\ndir redis\ndata-dir store\npidfile /data/run/pid\n")
+        before = permissions([self.data / "run", *write_private(self.data / "store/map")])
+        self.assert_serves_and_saves(self.start("redis.conf"))
+        self.assertEqual(permissions(before), before)
+
     def test_two_variables_keep_all_owners(self):
         for name, user in {"SKIP_FIX_PERMS": REDIS_USER, "SKIP_DROP_PRIVS": 0}.items():
             self.setUp()
