@@ -18,7 +18,7 @@ use crate::print_text;
 use crate::remote::http_client::{HttpClient, HttpResponse};
 
 const HOW_TO_CHANGE: &str = "To change the mode, send `CONFIG SET compression no|zstd|dictionary` to each node.\n\
-                             Also set --compression, which applies after a restart.\n";
+                             A restart keeps the mode, unless --compression sets another.\n";
 
 /// An estimate from fewer strings is called rough.
 const MEASURED_COUNT_MIN: usize = 100;
