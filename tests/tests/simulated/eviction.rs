@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use scatterhoard_check::failure::Failure::Liveness;
 use scatterhoard_node::ClusterVersion;
 use scatterhoard_node::settings::Config;
 use scatterhoard_replication::failpoints::Failpoint;
@@ -141,7 +142,7 @@ fn hot_keys_survive_the_join_of_a_smaller_node() {
             it.is_stable() && (1..=LIMIT_BYTES / 4).contains(&used_bytes(it, small))
         });
         assert!(keys_count(&mut cluster, &cache) < 2500);
-        assert!(lost_count <= 2, "{policy}: {lost_count} hot keys are evicted");
+        assert!(lost_count <= 2, "{Liveness} {policy}: {lost_count} hot keys are evicted");
     }
 }
 

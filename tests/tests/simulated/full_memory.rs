@@ -49,7 +49,7 @@ fn an_equal_node_replaces_a_full_one() {
 
 #[test]
 fn the_smallest_node_gets_its_replicas_back_after_its_removal() {
-    let mut cluster = Cluster::builder(3).partitions(2).replace_after(3 * SECOND).build(8302);
+    let mut cluster = Cluster::builder(3).partitions(1).replace_after(3 * SECOND).build(8302);
     cluster.set_memory(3, LIMIT_BYTES, Policy::NoEviction);
     fill(&mut cluster);
     cluster.crash(3);

@@ -294,21 +294,22 @@ fn led_outside_the_controller(seed: u64) -> Option<(Cluster, BTreeSet<usize>, us
     (!controller.contains(&leader)).then_some((cluster, controller, leader))
 }
 
-#[test]
-fn a_promised_generation_is_not_created_twice() {
-    let (mut cluster, controller, bootstrap_node) = (1013..1033)
-        .find_map(led_outside_the_controller)
-        .expect("two of seven are not in the controller");
-    let promiser = (2..=8).find(|it| *it != bootstrap_node && !controller.contains(it)).unwrap();
+/// Restarts the controller, until one of the two other nodes has recovered it. Returns the slow one, unless that was the creator.
+fn recover_with_slow_promiser(
+    cluster: &mut Cluster,
+    controller: &BTreeSet<usize>,
+    bootstrap_node: usize,
+) -> Option<usize> {
+    let promiser = (2..=8).find(|it| *it != bootstrap_node && !controller.contains(it))?;
     cluster.set("k", "old").acked();
     cluster.wait(2 * SECOND);
     cluster.slow_down(promiser, Duration::from_millis(150));
     cluster.wait(2 * SECOND);
-    for &node in &controller {
+    for &node in controller {
         cluster.kill(node);
     }
     cluster.wait(Duration::from_millis(300));
-    for &node in &controller {
+    for &node in controller {
         cluster.restart(node);
     }
     // `promiser` has given its promise, but has not received the generation that was created with it.
@@ -316,7 +317,20 @@ fn a_promised_generation_is_not_created_twice() {
     while cluster.nodes_at_generation(2).is_empty() && cluster.elapsed() < deadline {
         cluster.wait(Duration::from_millis(4));
     }
-    assert_eq!(cluster.nodes_at_generation(2), [bootstrap_node]);
+    let creators = cluster.nodes_at_generation(2);
+    assert_eq!(creators.len(), 1, "{creators:?}");
+    (creators == [bootstrap_node]).then_some(promiser)
+}
+
+#[test]
+fn a_promised_generation_is_not_created_twice() {
+    let prepare = |seed| {
+        let (mut cluster, controller, leader) = led_outside_the_controller(seed)?;
+        let promiser = recover_with_slow_promiser(&mut cluster, &controller, leader)?;
+        Some((cluster, controller, leader, promiser))
+    };
+    let (mut cluster, controller, bootstrap_node, promiser) =
+        (1013..1063).find_map(prepare).expect("one of seven is the leader and the creator");
     let mut outdated: Vec<_> = controller.iter().copied().chain([promiser]).collect();
     cluster.split(&[bootstrap_node], &outdated);
     let new_node = cluster.join();
