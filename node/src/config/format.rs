@@ -142,7 +142,8 @@ impl Format for Time {
     }
 
     fn parse_in_redis(&self, text: &[u8]) -> Result<Duration, SettingError> {
-        let (min, max) = (self.0.start().as_millis(), self.0.end().as_millis());
+        let min = self.0.start().as_millis();
+        let max = self.0.end().as_millis();
         parse_integer(text, saturate(min), saturate(max)).map(|ms| self.decode(ms.unsigned_abs()))
     }
 
@@ -223,7 +224,8 @@ impl Format for Size {
 
     fn parse_in_redis(&self, text: &[u8]) -> Result<usize, SettingError> {
         let bytes = self.decode(parse_bytes(text)?);
-        let (min, max) = (saturate(*self.0.start()), saturate(*self.0.end()));
+        let min = saturate(*self.0.start());
+        let max = saturate(*self.0.end());
         self.0.contains(&bytes).then_some(bytes).ok_or(SettingError::OutOfRange { min, max })
     }
 

@@ -50,7 +50,7 @@ impl Config {
     /// Sets a setting as its flag does.
     ///
     /// # Errors
-    /// What was expected instead of the flag or the text. The configuration is unchanged.
+    /// The flag is unknown, or the text is invalid. The configuration is unchanged.
     pub fn set(&mut self, flag: &str, text: &str) -> Result<(), String> {
         Setting::named(flag).ok_or("expected the name of a setting")?.set(self, text)
     }
