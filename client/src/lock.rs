@@ -203,7 +203,7 @@ impl Locks {
         let lease = lease.clamp(LEASE_MIN, LEASE_MAX);
         let lease_ms = u32::try_from(lease.as_millis()).unwrap_or(u32::MAX);
         Attempt {
-            request: Request { id: register.random(), lease_ms, waits },
+            request: Request { id: register.random(), lease_ms, waits, heartbeat: 0 },
             lease,
             answered_at: register.now(),
             lock_key: LockKey { register, key: Bytes::copy_from_slice(key) },
@@ -270,6 +270,7 @@ impl Attempt {
         let (state, value) = self.lock_key.read().await?;
         let now = self.lock_key.register.now();
         self.heartbeats.observe(&state, now);
+        self.request.heartbeat = self.request.heartbeat.wrapping_add(1);
         match decide::next_action(&state, self.request, &self.heartbeats, now) {
             Decision::Acquire(new) => {
                 let sent = self.lock_key.register.now();

@@ -27,6 +27,9 @@ pub(super) struct Request {
     pub(super) lease_ms: u32,
     /// True: wait in the queue.
     pub(super) waits: bool,
+    /// The heartbeat of its next write. No value is sent twice, even after the key has expired: an observer would count the
+    /// lease from the first time.
+    pub(super) heartbeat: u32,
 }
 
 /// Next action.
@@ -77,12 +80,10 @@ pub(super) fn next_action(
     heartbeats: &Heartbeats,
     now: Instant,
 ) -> Decision {
-    let Request { id, lease_ms, waits } = request;
+    let Request { id, lease_ms, waits, heartbeat } = request;
     let is_alive = |member: &Waiter| member.id == id || !heartbeats.is_expired(*member, now);
     let holder = state.holder.filter(is_alive);
     let alive_waiters: Vec<_> = state.queue.iter().copied().filter(is_alive).collect();
-    let own_entry = state.members().find(|member| member.id == id);
-    let heartbeat = own_entry.map_or(0, |entry| entry.heartbeat.wrapping_add(1));
     let is_first = alive_waiters.first().is_none_or(|first| first.id == id);
     if holder.is_some_and(|holder| holder.id == id) || holder.is_none() && is_first {
         // Also if an earlier write with a lost answer already acquired the lock: this write returns the
@@ -123,7 +124,7 @@ mod tests {
     }
 
     fn wish(id: u64) -> Request {
-        Request { id, lease_ms: LEASE_MS, waits: true }
+        Request { id, lease_ms: LEASE_MS, waits: true, heartbeat: 1 }
     }
 
     /// Returns the action of `id` after it has observed the state for this time.

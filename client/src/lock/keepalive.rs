@@ -166,11 +166,11 @@ impl KeepAlive {
                 } => renewed,
             };
             match renewed {
-                Ok(Renewed::Kept) => {
+                Ok(Renewed::Kept) if lock_state.is_held() => {
                     *lock_state.until.lock() = self.sent + usable_lease(self.lease);
                     renew_at = self.sent + self.lease / 3;
                 }
-                Ok(Renewed::Lost) => {
+                Ok(Renewed::Kept | Renewed::Lost) => {
                     lock_state.lost.cancel();
                     // If only the answers were lost, the others need not wait for the end of the lease.
                     let _expires_if_failed =

@@ -184,6 +184,31 @@ async fn a_renewal_counts_from_the_time_of_its_request() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_waiter_does_not_take_a_new_lease_for_an_expired_one_of_the_same_call() {
+    let world = World::new();
+    let (first, one) = world.process(CALM, 1000, 1);
+    let (second, other) = world.process(CALM, 1000, 2);
+    let holder = tokio::spawn(async move { one.lock(KEY, LEASE).await });
+    first.set_faults(Faults { delay_ms_max: 200, ..CALM });
+    while world.store.read(KEY.as_bytes()).is_none() {
+        sleep(Duration::from_micros(100)).await;
+    }
+    // The reply comes after the key has expired, so the call acquires the lock again.
+    first.pause();
+    let waiter = tokio::spawn(async move { other.lock(KEY, LEASE).await });
+    sleep(LEASE / 4).await;
+    second.pause();
+    sleep(WAITER_LEASE * 2).await;
+    first.set_faults(CALM);
+    first.resume();
+    let guard = holder.await.expect("no panic").expect("it is free");
+    second.resume();
+    sleep(LEASE / 8).await;
+    assert!(guard.is_held());
+    assert!(!waiter.is_finished(), "both hold the lock");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_crashed_waiter_is_skipped_and_a_cancelled_one_is_removed() {
     let world = World::new();
     let (_, one) = world.process(CALM, 1000, 1);
