@@ -2,7 +2,8 @@
 //!
 //! A fork has the same cluster id, so its connections and its gossip arrive. Its processes are *strangers*: no map of this node
 //! has listed them, or they have shown another history. They are not in the view, and only their requests about a start or a
-//! recovery are handled. Nodes keep exchanging ancestries with strangers, and with the addresses that an operator has given up.
+//! recovery are handled. Nodes keep exchanging ancestries with strangers, with the addresses that an operator has given up,
+//! and with members that have another cluster id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -94,6 +95,8 @@ struct State {
     /// The processes in the maps of this member, each with the last such epoch.
     listed: BTreeMap<NodeId, Epoch>,
     conflicts: BTreeMap<SocketAddr, Conflict>,
+    /// Addresses that have shown another cluster id since the last exchanges.
+    foreign: BTreeSet<SocketAddr>,
     accepted: Option<GenerationId>,
     rejected: BTreeSet<GenerationId>,
     /// The generation about which the controller is to be asked.
@@ -149,6 +152,11 @@ impl Forks {
     pub(super) fn is_fork(&self, addr: SocketAddr, node: NodeId) -> bool {
         let is_same = |it: &Conflict| it.node == node || it.node == NodeId::default();
         self.state.lock().conflicts.get(&addr).is_some_and(|it| it.is_fork() && is_same(it))
+    }
+
+    /// Records that the address of a member belongs to another cluster. That may have continued this one.
+    pub(super) fn record_foreign(&self, addr: SocketAddr) {
+        self.state.lock().foreign.insert(addr);
     }
 
     /// One sentence for each generation in which a fork has begun.
@@ -359,11 +367,12 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
 }
 
 fn addresses_to_meet(core: &ControlContext) -> Vec<SocketAddr> {
+    let mut all = std::mem::take(&mut core.forks.state.lock().foreign);
     let map = core.shared.cluster_map.newest().filter(|it| it.versions.allows(Feature::Ancestry));
     let Some(map) = map else { return Vec::new() };
     let view = core.forks.unfiltered_view();
     let strangers = view.alive.iter().filter(|(node, _)| is_stranger(core, **node));
-    let mut all = BTreeSet::from_iter(strangers.map(|(_, it)| it.meta.endpoints.peer));
+    all.extend(strangers.map(|(_, it)| it.meta.endpoints.peer));
     all.extend(core.forks.conflicts().into_keys());
     // The voters of the controller suffice.
     let speaks = match core.shared.is_admitted() {

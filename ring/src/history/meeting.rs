@@ -88,16 +88,20 @@ enum Relation {
     /// A descendant from copies of the folders, or one that was created beside a quorum.
     Rival,
     Fork,
+    /// It has continued a common generation at its old address, with a new cluster id. So its map never reaches this node.
+    Renamed,
     OtherCluster,
 }
 
 /// The table of cases.
 const fn action(relation: Relation, given_up: GivenUp, role: Role) -> MeetingAction {
     use GivenUp::{Both, Neither, Other, This};
-    use Relation::{Branch, Descendant, Fork, Newer, NotNewer, OtherCluster, Rival};
+    use Relation::{Branch, Descendant, Fork, Newer, NotNewer, OtherCluster, Renamed, Rival};
     use Role::{Member, Starting};
     match (relation, given_up, role) {
-        (NotNewer, ..) | (OtherCluster, Neither, _) => MeetingAction::Keep,
+        (NotNewer, ..) | (OtherCluster, Neither, _) | (Renamed, Neither, Starting) => {
+            MeetingAction::Keep
+        }
         (Newer, ..) | (Descendant | Branch, _, Starting) | (Rival, This, Starting) => {
             MeetingAction::Adopt
         }
@@ -105,7 +109,8 @@ const fn action(relation: Relation, given_up: GivenUp, role: Role) -> MeetingAct
         (Descendant | Branch, _, Member) => MeetingAction::AskController,
         (Rival | Fork, Neither | Other | Both, _)
         | (Fork, This, Starting)
-        | (OtherCluster, Other | Both | This, _) => MeetingAction::Ignore,
+        | (Renamed, Neither, Member)
+        | (Renamed | OtherCluster, Other | Both | This, _) => MeetingAction::Ignore,
     }
 }
 
@@ -146,7 +151,9 @@ fn relation(
     let is_ancestor = own.is_ancestor(only_own, other);
     let is_newer = own.epoch < other.epoch;
     if own.cluster != other.cluster {
-        Relation::OtherCluster
+        let is_continued = only_own.len() < own.ancestors.len() && !only_other.is_empty();
+        let has_moved = other.has_moved || only_other.iter().any(|it| !it.moved.is_empty());
+        if is_continued && !has_moved { Relation::Renamed } else { Relation::OtherCluster }
     } else if is_ancestor && own.rejects(only_other) {
         Relation::Rival
     } else if !is_newer && other.is_ancestor(only_other, own) && !other.rejects(only_own) {

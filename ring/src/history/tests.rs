@@ -48,6 +48,8 @@ fn each_pair_of_maps_has_its_action() {
     let pair = recovered(&recovered(&first, 2, &[]), 2, &[]);
     let mut alone = recovered(&survivor, 1, &[]);
     alone.cluster = ClusterId::new(8);
+    let mut renamed = recovered(&first, 1, &[]);
+    renamed.cluster = alone.cluster;
     let mut copy = survivor.clone();
     copy.history.ancestors[1].moved.insert(node(2), node(12));
     let mut continued = first.clone();
@@ -66,6 +68,8 @@ fn each_pair_of_maps_has_its_action() {
         ("another node", &pair, &recovered(&first, 1, &[3]), [Ignore; 2]),
         ("interrupted", &first.recover_controller(node(2), 0).unwrap(), &survivor, [Exit, Adopt]),
         ("another cluster id", &pair, &alone, [Ignore; 2]),
+        ("removed before a new cluster id", &first, &renamed, [Ignore, Keep]),
+        ("before the own cluster id", &renamed, &first, [Keep; 2]),
         ("a copy of this folder", &first, &copy, [Ignore; 2]),
         ("given up by a copy", &pair, &copy, [Ignore; 2]),
         ("older than the list", &first, &much_later, [Ignore; 2]),

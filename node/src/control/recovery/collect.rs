@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use scatterhoard_cluster::RpcError;
+use scatterhoard_cluster::{RpcError, is_other_cluster};
 use scatterhoard_ring::{
     ClusterId, ClusterMap, Decision, Epoch, Evidence, GroupId, NodeId, PersistenceMode,
     controller_has_absent, decide,
@@ -76,7 +76,11 @@ impl Answers {
             match result {
                 Ok(response) => drop(self.by_address.insert(addr, response)),
                 Err(CallError::NotExecuted(RpcError::Refused(reason))) => {
-                    drop(self.refusals.insert(addr, reason))
+                    let is_listed = listed(map).any(|it| it.1 == addr);
+                    if is_listed && core.shared.is_admitted() && is_other_cluster(&reason) {
+                        core.forks.record_foreign(addr);
+                    }
+                    self.refusals.insert(addr, reason);
                 }
                 Err(_) => {}
             }

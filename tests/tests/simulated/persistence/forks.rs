@@ -105,6 +105,21 @@ fn a_pair_that_was_given_up_does_not_start_beside_a_survivor_with_a_new_cluster_
 }
 
 #[test]
+fn a_member_that_was_given_up_without_a_recovery_of_the_controller_reports_the_new_cluster_id() {
+    let mut cluster = builder(2, Always).replicas(1).partitions(2).build(seed());
+    cluster.end_invariants();
+    cluster.isolate(1);
+    give_up(&mut cluster, 1, &[2]);
+    set(&mut cluster, 1, "survivor");
+    cluster.wait(10 * SECOND);
+    restart_alone(&mut cluster);
+    cluster.heal();
+    cluster.wait(5 * SECOND);
+    assert_eq!(cluster.cluster_ids().len(), 2);
+    assert!(status(&mut cluster, 2).contains(&format!("n1 {FORK}")), "{Invariant}");
+}
+
+#[test]
 fn a_survivor_restarts_beside_a_pair_that_was_given_up() {
     let mut cluster = with_survivor();
     restart_alone(&mut cluster);
