@@ -48,13 +48,13 @@ pub(crate) fn long_reply_bytes_max(core: &ServerContext, origin: Origin) -> usiz
 }
 
 /// Maximum plain size of the strings that one request collects. The machine was chosen for `maxmemory`, which limits plain values by
-/// itself. Compressed ones, of this node or another, can have a thousand times that size.
+/// itself, so it is never lower. Compressed ones, of this node or another, can have a thousand times that size.
 pub(crate) fn expanded_bytes_max(core: &ServerContext) -> usize {
     let may_expand = core.partitions.compressor.is_on() || core.partitions.memory.has_compression();
     match core.shared.settings.maxmemory() {
-        limit @ 1.. if may_expand => {
-            (limit as usize / 2 + EXPANDED_EXTRA_BYTES).min(LONG_REPLY_BYTES_MAX)
-        }
+        limit @ 1.. if may_expand => (limit as usize / 2 + EXPANDED_EXTRA_BYTES)
+            .max(limit as usize)
+            .min(LONG_REPLY_BYTES_MAX),
         _ => LONG_REPLY_BYTES_MAX,
     }
 }
