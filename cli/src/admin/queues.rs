@@ -7,8 +7,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::{Context, bail, ensure};
 use scatterhoard_api::Queue;
 use scatterhoard_pending::{
-    Answer, Change, ColumnChange, Columns, DeadLetter, DeadLetterId, DeadLetterSelection, Factors,
-    Json, POSSIBLY_WRITTEN, Query, Reply, Request, Row, Value as Cell,
+    Answer, Change, ColumnChange, Columns, CompleteChange, DeadLetter, DeadLetterId,
+    DeadLetterSelection, Factors, Json, POSSIBLY_WRITTEN, Query, Reply, Request, Row,
+    Value as Cell,
 };
 use scatterhoard_resp::Value;
 
@@ -169,7 +170,7 @@ fn dead_letters(
 }
 
 fn dead_letter_row(Found { database, name, letter }: &Found, now_ms: u64) -> [String; 7] {
-    let changes: Vec<_> = letter.row.changes.iter().map(format_change).collect();
+    let changes: Vec<_> = letter.row.changes.complete().map(format_change).collect();
     [
         format!("{}-{}", name.bucket, name.id),
         format_row(&letter.row.row),
@@ -254,9 +255,14 @@ fn format_row(row: &Row<'_>) -> String {
 }
 
 /// `update likes += 3, title = "Tea"`
-fn format_change((change, factors): (&Change, &Factors)) -> String {
+fn format_change(CompleteChange { change, factors, initial, .. }: CompleteChange<'_>) -> String {
     match change {
         Change::Update(columns) => format!("update {}", format_columns(columns, factors)),
+        Change::Put(columns) if !initial.is_empty() => {
+            let initial = initial.iter().map(|(name, it)| format!("{name} = {}", format_cell(it)));
+            let initial = Vec::from_iter(initial).join(", ");
+            format!("put {} (initially {initial})", format_columns(columns, factors))
+        }
         Change::Put(columns) => format!("put {}", format_columns(columns, factors)),
         Change::Delete => "delete".to_owned(),
         Change::Statement { statement, .. } => {

@@ -5,7 +5,7 @@
 
 pub use scatterhoard_pending::{
     ApplyError, Batch, BatchNumber, BatchRow, BucketNumber, Change, Changes, ColumnChange,
-    ColumnOperation, Columns, CombineError, Factors, Identifier, InvalidIdentifier, InvalidJson,
-    InvalidRow, Json, ListChange, MapChange, MergeError, Operation, OperationV2, PendingRow, Row,
-    RowContent, Statement, Value, WorkerToken,
+    ColumnOperation, Columns, CombineError, CompleteChange, Factors, Identifier, InvalidIdentifier,
+    InvalidJson, InvalidRow, Json, ListChange, MapChange, MergeError, Operation, OperationV2,
+    PendingRow, Row, RowContent, Statement, Value, WorkerToken,
 };

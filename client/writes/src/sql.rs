@@ -26,8 +26,8 @@ mod keys;
 mod loads;
 mod locks;
 mod migrations;
-mod numbers;
 mod options;
+mod plain;
 mod plan;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -53,6 +53,7 @@ use loads::Form;
 use migrations::APPLICATION_TABLE;
 pub use migrations::MIGRATIONS_TABLE;
 pub use options::SqlOptions;
+pub use plain::PlainSql;
 #[cfg(feature = "cache")]
 pub use source::{SqlSource, SqlSourceError};
 pub use table::{JsonRow, SqlTable};
@@ -115,11 +116,18 @@ impl SqlSink {
     /// # Errors
     /// The URL is invalid or of another database, or the database cannot be reached.
     pub async fn connect(url: &str) -> Result<Self, Reason> {
+        let sink = Self::open(url).await?;
+        with_database!(sink, database => migrations::create_own_tables(&database.pool).await)?;
+        Ok(sink)
+    }
+
+    async fn open(url: &str) -> Result<Self, Reason> {
         #[cfg(feature = "postgres")]
         if let Some(url) = postgres::url::parse(url) {
             let postgres::url::Url { options, schema } = url?;
-            let sink = Self::postgres(Database::<sqlx::Postgres>::connect(options).await?).await?;
-            return sink
+            let pool = Database::<sqlx::Postgres>::connect(options).await?;
+            let database = AnyDatabase::Postgres(Arc::new(Database::new(pool, Catalog::default())));
+            return Self { database }
                 .with_options(SqlOptions { last_schema: schema, ..SqlOptions::new() })
                 .await;
         }
@@ -134,7 +142,8 @@ impl SqlSink {
                 format!("{error}: {} does not exist; ?mode=rwc creates a file", file.display())
                     .into()
             })?;
-            return Ok(Self::sqlite(pool).await?);
+            let database = AnyDatabase::Sqlite(Arc::new(Database::new(pool, Catalog::default())));
+            return Ok(Self { database });
         }
         Err("the URL must start with postgres: or sqlite:, and the feature must be enabled".into())
     }

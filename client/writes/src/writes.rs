@@ -58,7 +58,8 @@ const FULL_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// ```
 ///
 /// A [`Worker`](crate::Worker) writes the operations to the database. Operations on one row are written in the order of
-/// their acknowledgements. Those on columns have no effect if the row does not exist; [`put`](Self::put) creates it.
+/// their acknowledgements. Those on columns have no effect if the row does not exist; [`put`](Self::put) and
+/// [`Field::or_insert`] create it.
 ///
 /// Concurrent calls share requests, so throughput grows with the number of concurrent tasks. If a future is dropped
 /// before it has finished, the operation may still be accepted.
@@ -136,7 +137,7 @@ pub enum WriteError {
     #[error("rejected by the database: {0}")]
     Rejected(String),
     /// The cluster does not know this kind of operation before its upgrade is complete. The operation was not accepted.
-    #[error("the operation needs cluster version 2: upgrade all nodes ({0})")]
+    #[error("the operation needs a later cluster version: upgrade all nodes ({0})")]
     NeedsUpgrade(String),
 }
 
@@ -208,8 +209,7 @@ impl Writes {
     /// # Errors
     /// As [`Self::add`].
     pub async fn mul(&self, field: Field<kind::Counter>, factor: i64) -> Result<(), WriteError> {
-        let (row, column) = field.names?;
-        self.write((row, OperationV2::Multiply { column, factor })).await
+        self.write(field.any_operation(|column| OperationV2::Multiply { column, factor })?).await
     }
 
     /// Sets a counter.
@@ -308,6 +308,19 @@ impl Writes {
         self.write((row, Operation::Put(columns))).await
     }
 
+    /// Sets columns of a row, if it exists: a row that was deleted meanwhile does not return. It needs cluster version 5.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn update<C: AsRef<str>, V: Into<Value>>(
+        &self,
+        row: Row<'static>,
+        columns: impl IntoIterator<Item = (C, V)>,
+    ) -> Result<(), WriteError> {
+        let columns = values(columns)?;
+        self.write((row, OperationV2::Update(columns))).await
+    }
+
     /// Executes an SQL statement that sets these columns of this row, after its delay. Until then, [`Self::load`] returns
     /// the row as after a [`put`](Self::put) of the columns. Only the statement is written to the database.
     ///
@@ -401,7 +414,7 @@ impl Writes {
             }
             let has = |is_kind: fn(&Change) -> bool| {
                 let both = [&pending.frozen_changes, &pending.newer_changes];
-                both.iter().any(|it| it.iter().any(|(change, _)| is_kind(change)))
+                both.iter().any(|it| it.complete().any(|it| is_kind(it.change)))
             };
             let is_provisional = has(|it| !only_increases(it));
             let is_new = has(|it| matches!(it, Change::Put(_)))

@@ -10,7 +10,9 @@ use crate::dead_letters::{DeadLetters, LetterBudget};
 use crate::producers::Producers;
 use crate::query::{error, put_error};
 use crate::reply::row_bytes;
+use crate::senders::{SenderRefusal, Senders, SingleWrite};
 use crate::sizes::BUCKET_BYTES;
+use crate::version_2::{VERSION_2, VERSION_5};
 use crate::{
     Answer, Batch, BatchNumber, BatchRow, Changes, DEAD_LETTERS_PAGE, DeadLetter, DeadLetterId,
     DeadLetterSelection, MergeError, OPERATION_BYTES_MAX, OperationV2, Outcome, Outcomes,
@@ -25,7 +27,8 @@ pub const ERROR_BYTES_MAX: usize = 512;
 
 /// A newer worker is refused once, too, before it repeats its request. So only a longer wait is an error.
 const NEWER_WORKER_WAIT_MS: u64 = 10_000;
-const NEWER_WORKER_NEEDED: &str = "a multiplication or a statement with a value has waited for a worker of version 0.1.1 or later";
+const WORKER_5_NEEDED: &str = "initial values have waited for a worker of version 0.1.4 or later";
+const WORKER_2_NEEDED: &str = "a multiplication or a statement with a value has waited for a worker of version 0.1.1 or later";
 
 /// The arguments of a step that come from the log, so that all replicas use the same.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +45,7 @@ pub struct Context {
 #[derive(Debug, Default)]
 pub struct Bucket {
     producers: Producers,
+    senders: Senders,
     /// Operations that are not in the frozen batch.
     rows: BTreeMap<Box<[u8]>, PendingChanges>,
     /// Number of rows that were ever added or moved to the end: orders them.
@@ -90,12 +94,33 @@ impl Bucket {
                 self.write(producer, sequence, operations, context, budget)
             }
             RequestV2::Take { worker, lease_ms, rows_max, error } => {
+                let take = RequestV2::TakeV5 { worker, lease_ms, rows_max, error };
+                let reply = self.apply_with(take, context, budget);
+                self.limit_to_version(reply, VERSION_2, context.now_ms)
+            }
+            RequestV2::TakeV5 { worker, lease_ms, rows_max, error } => {
                 match self.grant_lease(worker, lease_ms, error, context) {
                     Ok(token) => self.take(token, rows_max, u32::MAX, context),
                     Err(until_ms) => Reply::Busy { until_ms },
                 }
             }
         }
+    }
+
+    /// Adds one operation, or repeats the outcome of its id.
+    ///
+    /// # Errors
+    /// See [`SenderRefusal`].
+    pub fn write_single(
+        &mut self,
+        SingleWrite { id, row, operation }: SingleWrite<'_>,
+        context: &Context,
+    ) -> Result<Outcome, SenderRefusal> {
+        let recorded = id.map_or(Ok(None), |id| self.senders.begin(id, context))?;
+        let outcome =
+            recorded.unwrap_or_else(|| self.add(row, operation, context, LetterBudget::Separate));
+        id.inspect(|&id| self.senders.record(id, outcome, context.now_ms));
+        Ok(outcome)
     }
 
     fn apply_v1(&mut self, request: Request<'_>, context: &Context, budget: LetterBudget) -> Reply {
@@ -111,7 +136,7 @@ impl Bucket {
                 match self.grant_lease(worker, lease_ms, error, context) {
                     Ok(token) => {
                         let reply = self.take(token, rows_max, bytes_max, context);
-                        self.refuse_version_2(context.now_ms).map_or(reply, Reply::Refused)
+                        self.limit_to_version(reply, VERSION, context.now_ms)
                     }
                     Err(until_ms) => Reply::Busy { until_ms },
                 }
@@ -134,6 +159,7 @@ impl Bucket {
 
     /// Follows a step back of the partition's time. The lease and the delays keep their lengths.
     pub fn set_time_back(&mut self, by_ms: u64) {
+        self.senders.set_time_back(by_ms);
         if let Some(lease) = &mut self.lease {
             lease.until_ms = lease.until_ms.saturating_sub(by_ms);
         }
@@ -162,17 +188,40 @@ impl Bucket {
     /// Estimated memory use, from the contents only, so it is the same on all replicas.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        BUCKET_BYTES + self.bytes + self.producers.memory_bytes() + ERROR_BYTES_MAX
+        BUCKET_BYTES
+            + self.bytes
+            + self.producers.memory_bytes()
+            + self.senders_bytes()
+            + ERROR_BYTES_MAX
+    }
+
+    /// The part of [`Self::memory_bytes`] that the senders take.
+    #[must_use]
+    pub fn senders_bytes(&self) -> usize {
+        self.senders.memory_bytes()
+    }
+
+    /// The time of the newest pending row. All current operations are written once [`Statistics::oldest_ms`] is later.
+    #[must_use]
+    pub fn newest_ms(&self) -> Option<u64> {
+        let frozen = self.frozen.iter().flat_map(|(_, rows)| rows.iter());
+        // A retry makes them pending again.
+        let letters = self.dead_letters.by_id().values().map(|letter| &letter.row);
+        frozen
+            .chain(letters)
+            .map(|row| row.since_ms)
+            .chain(self.rows.values().map(|row| row.since_ms))
+            .max()
     }
 
     /// Returns true if the bucket can be removed: there is nothing pending, no dead letter, no lease, and no producer
-    /// that was active recently.
+    /// or sender that was active recently.
     #[must_use]
     pub fn is_idle(&self, now_ms: u64) -> bool {
         let has_lease = self.lease.is_some_and(|lease| lease.until_ms > now_ms);
         let has_rows =
             !self.rows.is_empty() || self.frozen.is_some() || !self.dead_letters.by_id().is_empty();
-        !has_lease && !has_rows && self.producers.are_idle(now_ms)
+        !has_lease && !has_rows && self.producers.are_idle(now_ms) && self.senders.are_idle(now_ms)
     }
 
     fn write<'a>(
@@ -210,7 +259,7 @@ impl Bucket {
             }
             new_row_bytes = 0;
         }
-        if matches!(&operation, OperationV2::V1(operation) if operation.is_too_deep()) {
+        if operation.is_too_deep() {
             return Outcome::Invalid;
         }
         let (change, extension) = operation.into_change(context.now_ms);
@@ -261,6 +310,7 @@ impl Bucket {
     ) -> Result<WorkerToken, u64> {
         self.record_error(error, context.now_ms);
         self.producers.remove_idle(context.now_ms);
+        self.senders.remove_idle(context);
         let until_ms = context.now_ms.saturating_add(lease_ms.min(LEASE_MS_MAX));
         let token = match self.lease {
             // An expired lease can be renewed: nobody else got one.
@@ -299,14 +349,18 @@ impl Bucket {
 
     /// Ends the lease if its worker may be unable to decode the frozen batch. Otherwise it would renew the lease for ever,
     /// and no newer worker could write the batch.
-    fn refuse_version_2(&mut self, now_ms: u64) -> Option<Refusal> {
-        let (_, rows) = self.frozen.as_ref()?;
-        let since_ms = rows.iter().find(|row| row.changes.needs_version_2())?.since_ms;
+    fn limit_to_version(&mut self, reply: Reply, version: u8, now_ms: u64) -> Reply {
+        let Reply::Batch(batch) = &reply else { return reply };
+        let Some(row) = batch.rows.iter().find(|row| row.changes.cluster_version() > version)
+        else {
+            return reply;
+        };
         self.lease = None;
-        if now_ms.saturating_sub(since_ms) >= NEWER_WORKER_WAIT_MS {
-            self.record_error(NEWER_WORKER_NEEDED, now_ms);
+        if now_ms.saturating_sub(row.since_ms) >= NEWER_WORKER_WAIT_MS {
+            let has_initial = row.changes.cluster_version() == VERSION_5;
+            self.record_error(if has_initial { WORKER_5_NEEDED } else { WORKER_2_NEEDED }, now_ms);
         }
-        Some(Refusal::UnknownBatch)
+        Reply::Refused(Refusal::UnknownBatch)
     }
 
     fn freeze(&mut self, rows_max: usize, bytes_max: usize, now_ms: u64) -> Vec<BatchRow> {
@@ -524,6 +578,7 @@ impl Bucket {
         put_count(out, self.dead_letters.by_id().len());
         self.dead_letters.by_id().values().for_each(|letter| letter.encode(out));
         put_error(out, &self.last_error);
+        self.senders.encode(out);
     }
 
     /// Decodes a bucket.
@@ -540,8 +595,10 @@ impl Bucket {
             (WorkerId(reader.u64()?), WorkerToken(reader.u64()?), reader.u64()?);
         let letters = reader.list(DeadLetter::decode)?;
         let last_error = error(&mut reader)?;
+        let senders = Senders::decode(&mut reader)?;
         reader.finish()?;
         let mut bucket = Self {
+            senders,
             producers,
             confirmed,
             frozen: (number.0 != 0).then(|| (number, Arc::new(frozen))),

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::LazyLock;
 
-use crate::codec::{InvalidEncoding, Reader, put_count, put_u64};
+use crate::codec::{InvalidEncoding, Reader, VERSION, put_count, put_u64};
 use crate::extension::Extension;
-use crate::operation::{identifier, put_identifier};
+use crate::operation::{identifier, put_identifier, put_values, values};
 use crate::sizes::{CHANGE_BYTES, NAME_BYTES, heap_bytes};
+use crate::version_2::{VERSION_2, VERSION_5};
 use crate::{
     ApplyError, ColumnChange, ColumnOperation, Factors, Identifier, MergeError, Operation,
     OperationV2, Statement, Value,
@@ -47,23 +48,58 @@ pub struct Changes {
     extensions: Vec<Extension>,
 }
 
-/// Stands for changes with factors in [`Changes::as_slice`].
-static NOT_A_SLICE: LazyLock<Change> = LazyLock::new(|| {
-    let sql = "multiplications need a sink that uses Changes::iter".to_owned();
-    Change::Statement { statement: Statement { sql, parameters: Vec::new() }, due_ms: 0 }
-});
+/// A change with everything that a sink needs to write it.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct CompleteChange<'a> {
+    /// The change.
+    pub change: &'a Change,
+    /// The factors of its columns.
+    pub factors: &'a Factors,
+    /// If this [`Change::Put`] creates the row, these values replace the defaults of the table. Ordered by name.
+    pub initial: &'a [(Identifier<'static>, Value)],
+}
+
+/// These stand for changes that the sink would write incompletely.
+static NEEDS_ITER: LazyLock<Change> =
+    LazyLock::new(|| invalid_statement("multiplications need a sink that uses Changes::iter"));
+static NEEDS_COMPLETE: LazyLock<Change> =
+    LazyLock::new(|| invalid_statement("initial values need a sink that uses Changes::complete"));
+
+fn invalid_statement(text: &str) -> Change {
+    let statement = Statement { sql: text.to_owned(), parameters: Vec::new() };
+    Change::Statement { statement, due_ms: 0 }
+}
 
 impl Changes {
-    /// The changes, in order, each with the factors of its columns.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Change, &Factors)> {
-        self.extended().map(|(change, extension)| (change, &extension.factors))
+    /// The changes, in order.
+    pub fn complete(&self) -> impl ExactSizeIterator<Item = CompleteChange<'_>> {
+        self.extended().map(|(change, it)| CompleteChange {
+            change,
+            factors: &it.factors,
+            initial: &it.initial,
+        })
     }
 
-    /// The changes, in order, unless they have a multiplication: use [`Self::iter`]. Then it is one statement that every
-    /// database rejects, so that a sink that knows no factors cannot write a wrong number.
+    /// The changes, in order, each with the factors of its columns. One with initial values appears as a statement that
+    /// every database rejects: use [`Self::complete`].
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Change, &Factors)> {
+        self.complete().map(|it| {
+            (if it.initial.is_empty() { it.change } else { &*NEEDS_COMPLETE }, it.factors)
+        })
+    }
+
+    /// The changes, in order, unless they have a multiplication or initial values: use [`Self::complete`]. Then it is one
+    /// statement that every database rejects, so that a sink that knows neither cannot write a wrong number.
     #[must_use]
     pub fn as_slice(&self) -> &[Change] {
-        if self.has_multiplication() { std::slice::from_ref(&*NOT_A_SLICE) } else { &self.changes }
+        if self.cluster_version() == VERSION_5 {
+            std::slice::from_ref(&*NEEDS_COMPLETE)
+        } else if self.has_multiplication() {
+            std::slice::from_ref(&*NEEDS_ITER)
+        } else {
+            &self.changes
+        }
     }
 
     /// Returns true if a column has a factor.
@@ -123,14 +159,15 @@ impl Changes {
         content: Option<RowContent>,
         defaults: &RowContent,
     ) -> Result<Option<RowContent>, ApplyError> {
-        self.extended().try_fold(content, |content, (change, Extension { factors, effect })| {
-            effect.as_ref().unwrap_or(change).apply_with(factors, content, defaults)
+        self.extended().try_fold(content, |content, (change, extension)| {
+            extension.effect.as_ref().unwrap_or(change).apply_with(extension, content, defaults)
         })
     }
 
-    /// Returns true if workers of releases without cluster version 2 cannot decode these changes.
-    pub(crate) fn needs_version_2(&self) -> bool {
-        !self.extensions.is_empty()
+    /// Workers of releases without this cluster version cannot decode these changes.
+    pub(crate) fn cluster_version(&self) -> u8 {
+        let version = |it: &Extension| if it.initial.is_empty() { VERSION_2 } else { VERSION_5 };
+        self.extensions.iter().map(version).max().unwrap_or(VERSION)
     }
 
     pub(crate) fn without_factors(&self) -> &[Change] {
@@ -147,6 +184,10 @@ impl Changes {
         &mut self,
         operation: &OperationV2<'_>,
     ) -> Option<Result<(), MergeError>> {
+        let operation = match (operation, self.changes.last()?) {
+            (OperationV2::WithInitial { operation, .. }, Change::Put(_)) => operation,
+            _ => operation,
+        };
         let OperationV2::V1(Operation::Column { column, operation: ColumnOperation::Add(amount) }) =
             operation
         else {
@@ -256,7 +297,11 @@ impl Changes {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_count(out, self.changes.len());
         for (change, extension) in self.extended() {
-            if extension.is_empty() {
+            if !extension.initial.is_empty() {
+                out.push(INITIAL);
+                put_values(out, &extension.initial);
+            }
+            if !extension.has_encoding() {
                 change.encode(out);
             } else {
                 out.push(EXTENDED);
@@ -269,14 +314,18 @@ impl Changes {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, InvalidEncoding> {
         let mut decoded = Self::default();
         reader.list(|reader| {
-            let is_extended = reader.0.first() == Some(&EXTENDED);
-            reader.take(usize::from(is_extended))?;
+            let initial = if reader.skip(INITIAL) { values(reader)? } else { Vec::new() };
+            let is_extended = reader.skip(EXTENDED);
             let change = Change::decode(reader)?;
-            let extension = if is_extended {
+            if !initial.is_empty() && !matches!(change, Change::Put(_)) {
+                return Err(InvalidEncoding("initial values without a new row"));
+            }
+            let mut extension = if is_extended {
                 Extension::decode(reader, &change)?
             } else {
                 Extension::default()
             };
+            extension.set_initial(initial);
             decoded.changes.push(change);
             decoded.set_last_extension(extension);
             Ok(())
@@ -292,6 +341,8 @@ const DELETE: u8 = 2;
 const STATEMENT: u8 = 3;
 /// Precedes a change that is followed by its [`Extension`].
 const EXTENDED: u8 = 4;
+/// Starts the initial values of the next change.
+const INITIAL: u8 = 5;
 
 impl Change {
     pub(crate) fn new(operation: Operation<'_>, now_ms: u64) -> Self {
@@ -299,17 +350,7 @@ impl Change {
             Operation::Column { column, operation } => {
                 Self::Update(vec![(column.into_owned(), operation.into())])
             }
-            Operation::Put(values) => {
-                let mut columns = Columns::with_capacity(values.len());
-                for (name, value) in values {
-                    let change = ColumnChange::Set(value);
-                    match find(&columns, &name) {
-                        Ok(at) => columns[at].1 = change,
-                        Err(at) => columns.insert(at, (name.into_owned(), change)),
-                    }
-                }
-                Self::Put(columns)
-            }
+            Operation::Put(values) => Self::Put(assignments(values)),
             Operation::Delete => Self::Delete,
             Operation::Statement { statement, delay_ms } => {
                 Self::Statement { statement, due_ms: now_ms.saturating_add(delay_ms) }
@@ -325,19 +366,22 @@ impl Change {
     /// # Errors
     /// The database would reject the change, or this is a statement, whose effect is unknown.
     pub fn apply_to(&self, content: Option<RowContent>) -> Result<Option<RowContent>, ApplyError> {
-        self.apply_with(&Factors::default(), content, &RowContent::new())
+        self.apply_with(Extension::NONE, content, &RowContent::new())
     }
 
     fn apply_with(
         &self,
-        factors: &Factors,
+        Extension { factors, initial, .. }: &Extension,
         content: Option<RowContent>,
         defaults: &RowContent,
     ) -> Result<Option<RowContent>, ApplyError> {
         let (columns, mut content) = match (self, content) {
             (Self::Update(_), None) | (Self::Delete, _) => return Ok(None),
-            (Self::Update(columns), Some(content)) => (columns, content),
-            (Self::Put(columns), content) => (columns, content.unwrap_or_else(|| defaults.clone())),
+            (Self::Update(columns) | Self::Put(columns), Some(content)) => (columns, content),
+            (Self::Put(columns), None) => {
+                let initial = initial.iter().map(|(name, value)| (name.to_string(), value.clone()));
+                (columns, defaults.clone().into_iter().chain(initial).collect())
+            }
             (Self::Statement { .. }, _) => return Err(ApplyError::Statement),
         };
         for (name, change) in columns {
@@ -394,6 +438,18 @@ impl Change {
             _ => return Err(InvalidEncoding("unknown change of a row")),
         })
     }
+}
+
+pub(crate) fn assignments(values: Vec<(Identifier<'_>, Value)>) -> Columns {
+    let mut columns = Columns::with_capacity(values.len());
+    for (name, value) in values {
+        let change = ColumnChange::Set(value);
+        match find(&columns, &name) {
+            Ok(at) => columns[at].1 = change,
+            Err(at) => columns.insert(at, (name.into_owned(), change)),
+        }
+    }
+    columns
 }
 
 fn find(columns: &Columns, name: &Identifier<'_>) -> Result<usize, usize> {

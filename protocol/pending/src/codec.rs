@@ -61,6 +61,11 @@ impl<'a> Reader<'a> {
         self.fixed::<1>().map(|[byte]| byte)
     }
 
+    /// Skips this byte if it is the next one.
+    pub(crate) fn skip(&mut self, byte: u8) -> bool {
+        self.0.strip_prefix(&[byte]).inspect(|rest| self.0 = rest).is_some()
+    }
+
     pub(crate) fn u64(&mut self) -> Result<u64, InvalidEncoding> {
         self.fixed().map(u64::from_le_bytes)
     }

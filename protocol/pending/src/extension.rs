@@ -1,11 +1,13 @@
-//! The parts of a change that exist since cluster version 2: factors of counters, and the value of a statement.
+//! The parts of a change that later cluster versions have added: factors of counters, the value of a statement, and initial values.
 //!
 //! They stand beside a [`Change`], and are no variants of it, because sinks of applications match these exhaustively.
+
+use std::collections::BTreeMap;
 
 use crate::codec::{InvalidEncoding, Reader, put_count};
 use crate::counter::{linear, multiply_add};
 use crate::operation::{identifier, put_identifier};
-use crate::sizes::{FACTOR_BYTES, heap_bytes};
+use crate::sizes::{FACTOR_BYTES, NAME_BYTES, heap_bytes};
 use crate::{ApplyError, Change, ColumnChange, Columns, Identifier, MergeError, Value};
 
 /// Factors of the columns of one [`Change`]. A column with a factor has the change [`ColumnChange::Add`], and its new
@@ -18,6 +20,8 @@ pub(crate) struct Extension {
     pub(crate) factors: Factors,
     /// Of a statement: a [`Change::Put`] with the same effect, according to the application.
     pub(crate) effect: Option<Change>,
+    /// Of a [`Change::Put`]: see [`CompleteChange::initial`](crate::CompleteChange::initial).
+    pub(crate) initial: Vec<(Identifier<'static>, Value)>,
 }
 
 impl Factors {
@@ -99,16 +103,32 @@ impl Factors {
 }
 
 impl Extension {
-    pub(crate) const NONE: &'static Self = &Self { factors: Factors(Vec::new()), effect: None };
+    pub(crate) const NONE: &'static Self =
+        &Self { factors: Factors(Vec::new()), effect: None, initial: Vec::new() };
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.factors.is_empty() && self.effect.is_none()
+        !self.has_encoding() && self.initial.is_empty()
+    }
+
+    /// Returns true if it has a part for [`Self::encode`]. Initial values precede their change instead.
+    pub(crate) fn has_encoding(&self) -> bool {
+        !self.factors.is_empty() || self.effect.is_some()
+    }
+
+    /// Of two values for a column, the last counts.
+    pub(crate) fn set_initial(&mut self, values: Vec<(Identifier<'_>, Value)>) {
+        let owned = values.into_iter().map(|(name, value)| (name.into_owned(), value));
+        self.initial = BTreeMap::from_iter(owned).into_iter().collect();
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
         let factors = self.factors.0.iter();
         let factors = factors.map(|(name, _)| FACTOR_BYTES + heap_bytes(name.as_str().len()));
-        factors.sum::<usize>() + self.effect.as_ref().map_or(0, Change::memory_bytes)
+        let initial = self.initial.iter();
+        let initial = initial.map(|(name, value)| {
+            NAME_BYTES + heap_bytes(name.as_str().len()) + value.memory_bytes()
+        });
+        factors.chain(initial).sum::<usize>() + self.effect.as_ref().map_or(0, Change::memory_bytes)
     }
 
     /// Its change determines which part is encoded.
@@ -138,7 +158,7 @@ impl Extension {
                 if factors.is_empty() || !is_sorted || !factors.iter().all(is_valid) {
                     return Err(InvalidEncoding("invalid factors"));
                 }
-                Ok(Self { factors: Factors(factors), effect: None })
+                Ok(Self { factors: Factors(factors), ..Self::default() })
             }
             Change::Statement { .. } => match Change::decode(reader)? {
                 effect @ Change::Put(_) => Ok(Self { effect: Some(effect), ..Self::default() }),

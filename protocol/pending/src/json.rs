@@ -28,8 +28,7 @@ impl Json {
     /// The text is not a JSON document, or is nested too deeply.
     pub fn new(text: impl Into<String>) -> Result<Self, InvalidJson> {
         let text = text.into();
-        // Without the parsed document, which needs much more memory than the text.
-        Parser { text: &text, at: 0, keeps_items: false }.document()?;
+        validated(&text)?;
         Ok(Self(text))
     }
 
@@ -87,6 +86,31 @@ impl Json {
     }
 }
 
+/// Checks a document, and returns it without the white space around it.
+pub(crate) fn validated(text: &str) -> Result<&str, InvalidJson> {
+    // Without the parsed document, which needs much more memory than the text.
+    Parser { text, at: 0, keeps_items: false }.document().map(|_| text.trim_ascii())
+}
+
+/// The content of a string.
+pub(crate) fn text_of(text: &str) -> Result<Cow<'_, str>, InvalidJson> {
+    Parser { text, at: 0, keeps_items: false }.whole(Parser::string)
+}
+
+/// The keys of an object, each with the text of its value.
+type Members<'a> = Vec<(Cow<'a, str>, &'a str)>;
+
+/// Returns `None` if the document is no object.
+pub(crate) fn members(text: &str) -> Result<Option<Members<'_>>, InvalidJson> {
+    if !text.trim_ascii_start().starts_with('{') {
+        return validated(text).map(|_| None);
+    }
+    let mut members = Vec::new();
+    Parser { text, at: 0, keeps_items: false }
+        .whole(|parser| parser.members(0, |key, _, text| members.push((key, text))))?;
+    Ok(Some(members))
+}
+
 /// A parsed document.
 #[derive(Debug, PartialEq)]
 pub(crate) enum Node<'a> {
@@ -134,7 +158,7 @@ impl Node<'_> {
     }
 }
 
-fn write_text(out: &mut String, text: &str) {
+pub(crate) fn write_text(out: &mut String, text: &str) {
     out.push('"');
     for char in text.chars() {
         match char {
@@ -163,8 +187,13 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    fn document(mut self) -> Result<Node<'a>, InvalidJson> {
-        let parsed = self.value(0).and_then(|node| {
+    fn document(self) -> Result<Node<'a>, InvalidJson> {
+        self.whole(|parser| parser.value(0))
+    }
+
+    fn whole<T>(mut self, parse: impl FnOnce(&mut Self) -> Option<T>) -> Result<T, InvalidJson> {
+        self.skip_space();
+        let parsed = parse(&mut self).and_then(|node| {
             self.skip_space();
             (self.at == self.text.len()).then_some(node)
         });
@@ -227,23 +256,33 @@ impl<'a> Parser<'a> {
 
     fn map(&mut self, depth: usize) -> Option<Node<'a>> {
         let mut members = BTreeMap::new();
+        let keeps_items = self.keeps_items;
+        self.members(depth, |key, value, _| members.extend(keeps_items.then_some((key, value))))?;
+        Some(Node::Map(members))
+    }
+
+    /// Calls `each` with the key, the value and its text.
+    fn members(
+        &mut self,
+        depth: usize,
+        mut each: impl FnMut(Cow<'a, str>, Node<'a>, &'a str),
+    ) -> Option<()> {
         self.skip(b'{')?;
         self.skip_space();
         if self.skip(b'}').is_some() {
-            return Some(Node::Map(members));
+            return Some(());
         }
         loop {
             self.skip_space();
             let key = self.string()?;
             self.skip_space();
             self.skip(b':')?;
+            let start = self.at;
             let value = self.value(depth)?;
-            if self.keeps_items {
-                members.insert(key, value);
-            }
+            each(key, value, self.text[start..self.at].trim_ascii_start());
             self.skip_space();
             if self.skip(b'}').is_some() {
-                return Some(Node::Map(members));
+                return Some(());
             }
             self.skip(b',')?;
         }

@@ -6,7 +6,8 @@
 //!
 //! - [`Changes`] are the merged operations of one row: 1,000 times `Add(1)` is one `Add(1000)`.
 //! - [`Bucket`] is the state machine of one bucket. A [`Request`] is a logged step; a [`Query`] reads.
-//! - [`RequestV2`] adds what needs cluster version 2, such as multiplications.
+//! - [`RequestV2`] adds what needs a later cluster version, such as multiplications.
+//! - A [`SingleWrite`] is the operation of a *sender*: a client that has no registration.
 //!
 //! **Guarantee.** Each accepted operation is in exactly one batch or dead letter until it is confirmed or dropped. For
 //! this, a producer numbers its requests, and repeats the last one until it has a reply. A worker writes a batch and its
@@ -24,19 +25,22 @@ mod extension;
 pub mod fuzz;
 mod identifier;
 mod json;
+pub mod json_values;
+pub mod numbers;
 mod operation;
 mod producers;
 mod query;
 mod reply;
 mod request;
 mod row;
+mod senders;
 mod sizes;
 mod value;
 mod version_2;
 
 pub use bucket::{Bucket, Context, ERROR_BYTES_MAX, LEASE_MS_MAX};
 pub use bucket_name::{BucketName, InvalidBucketName, QUEUE_BYTES_MAX};
-pub use changes::{Change, Changes, Columns, RowContent};
+pub use changes::{Change, Changes, Columns, CompleteChange, RowContent};
 pub use codec::InvalidEncoding;
 pub use column::{ApplyError, ColumnChange, ListChange, MapChange, MergeError};
 pub use dead_letters::{LetterBudget, POSSIBLY_WRITTEN};
@@ -54,5 +58,6 @@ pub use request::{
     Request, WorkerId, WorkerToken,
 };
 pub use row::{BucketNumber, InvalidRow, KEY_COLUMNS_MAX, ROW_BYTES_MAX, Row};
+pub use senders::{SENDERS_MAX, SenderRefusal, SingleWrite, WriteId};
 pub use value::Value;
 pub use version_2::{OperationV2, RequestV2};

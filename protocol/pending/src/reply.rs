@@ -66,7 +66,7 @@ pub enum Refusal {
     /// No such batch was frozen. If the database has it, then the quorum was lost, and its operations may be written
     /// again with another number.
     ///
-    /// As the reply to [`Request::Take`](crate::Request::Take): the batch needs [`RequestV2::Take`](crate::RequestV2::Take).
+    /// As the reply to [`Request::Take`](crate::Request::Take): the batch needs a [later kind](crate::RequestV2::Take) of it.
     #[error("unknown batch")]
     UnknownBatch,
 }
@@ -118,6 +118,13 @@ pub struct BatchRow {
     pub since_ms: u64,
 }
 
+impl Outcome {
+    /// Decodes the lowest two bits.
+    pub(crate) fn of_bits(bits: u8) -> Self {
+        [Self::Accepted, Self::Overflow, Self::Full, Self::Invalid][usize::from(bits & 3)]
+    }
+}
+
 impl Outcomes {
     /// Packs the outcomes of a request.
     #[must_use]
@@ -136,12 +143,9 @@ impl Outcomes {
     /// The outcomes, in the order of the operations.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = Outcome> {
         (0..self.count as usize).map(|position| {
-            match self.packed.get(position / 4).map_or(0, |four| four >> (position % 4 * 2) & 3) {
-                0 => Outcome::Accepted,
-                1 => Outcome::Overflow,
-                2 => Outcome::Full,
-                _ => Outcome::Invalid,
-            }
+            Outcome::of_bits(
+                self.packed.get(position / 4).map_or(0, |four| four >> (position % 4 * 2)),
+            )
         })
     }
 

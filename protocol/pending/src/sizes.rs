@@ -19,6 +19,8 @@ pub(crate) const BATCH_ROW_BYTES: usize = 72;
 pub(crate) const DEAD_LETTER_BYTES: usize = 112;
 /// A producer with its id.
 pub(crate) const PRODUCER_BYTES: usize = 48;
+/// A sender with its last write.
+pub(crate) const SENDER_BYTES: usize = 40;
 pub(crate) const BUCKET_BYTES: usize = 176;
 
 /// Estimated size of an allocation. It depends on the length only, not on the capacity, so it is the same on all replicas.

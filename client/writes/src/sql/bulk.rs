@@ -12,7 +12,8 @@ use super::dialect::{Dialect, Usage};
 use super::plan::{Group, Item, Plan};
 use super::render::Template;
 use super::rows::{
-    NewValue, Update, ambiguous_key, insert_sql, linear, parameter, read_columns, selected,
+    Conflict, NewValue, Update, ambiguous_key, insert_sql, linear, parameter, read_columns,
+    selected,
 };
 use super::session::{Session, TableRow, Write};
 use super::statement_error::StatementError;
@@ -33,20 +34,20 @@ impl<D: Dialect> Session<'_, D> {
     ) -> Result<(), StatementError> {
         let (mut plan, mut new_rows) = (Plan::default(), None);
         for write in writes {
-            let (row, changes) = match *write {
-                Write::Changes(row, changes) => (row, changes.iter().collect::<Vec<_>>()),
+            let items = match *write {
+                Write::Changes(row, changes) => Item::all(row, changes),
                 Write::Insert(table, row) => {
                     new_rows.get_or_insert((table, Vec::new())).1.push(row);
                     continue;
                 }
             };
             plan.start_row();
-            for (change, factors) in changes {
-                let table = match change {
+            for item in items {
+                let table = match item.change {
                     Change::Statement { .. } => None,
-                    _ => Some(self.table(row.table()).await?),
+                    _ => Some(self.table(item.row.table()).await?),
                 };
-                plan.push(Item { row, change, factors }, table);
+                plan.push(item, table);
             }
         }
         if plan.groups.len() >= REPEATED_GROUPS_MIN {
@@ -63,7 +64,7 @@ impl<D: Dialect> Session<'_, D> {
             }
             let runs: Vec<_> = rows.chunk_by(|a, b| names(a) == names(b)).collect();
             for run in runs {
-                self.insert_all(&table, run, 0).await?;
+                self.insert_all(&table, run, Conflict::Fail).await?;
             }
         }
         Ok(())
@@ -77,7 +78,7 @@ impl<D: Dialect> Session<'_, D> {
                         let written = self.write_group(table, items).await;
                         written.map_err(|error| error.at(format_args!("table {}", table.name)))?;
                     }
-                    _ => self.write_change(items[0].row, items[0].change, items[0].factors).await?,
+                    _ => self.write_change(items[0]).await?,
                 }
             }
         }
@@ -90,10 +91,10 @@ impl<D: Dialect> Session<'_, D> {
         items: &[Item<'_>],
     ) -> Result<(), StatementError> {
         let mut updates = Vec::with_capacity(items.len());
-        for &Item { row, change, factors } in items {
+        for &Item { row, change, factors, initial } in items {
             self.check_key(table, row)?;
             if let Change::Update(columns) | Change::Put(columns) = change {
-                updates.push(Update { row, columns, factors });
+                updates.push(Update { row, columns, factors, initial });
             }
         }
         if updates.is_empty() {
@@ -226,18 +227,17 @@ impl<D: Dialect> Session<'_, D> {
         puts: &[Update<'u>],
     ) -> Result<Vec<&'u Row<'u>>, StatementError> {
         // Columns that a row does not set get their defaults, so each set of columns needs its own statement.
-        let mut by_columns = BTreeMap::<String, Vec<TableRow>>::new();
+        let mut by_columns = BTreeMap::<(String, Conflict), Vec<TableRow>>::new();
         let mut relative = Vec::<(Update<'_>, Columns)>::new();
         for put in puts {
             let (row, columns) = put.for_new_row()?;
-            by_columns.entry(names(&row).join(",")).or_default().push(row);
+            by_columns.entry((names(&row).join(","), put.conflict())).or_default().push(row);
             if !columns.is_empty() {
                 relative.push((*put, columns));
             }
         }
-        for rows in by_columns.values() {
-            let (rows, key_count) = (rows.iter().collect::<Vec<_>>(), puts[0].row.key().len());
-            self.insert_all(table, &rows, key_count).await?;
+        for ((_, conflict), rows) in &by_columns {
+            self.insert_all(table, &Vec::from_iter(rows), *conflict).await?;
         }
         if relative.is_empty() {
             return Ok(Vec::new());
@@ -253,7 +253,7 @@ impl<D: Dialect> Session<'_, D> {
         &mut self,
         table: &Table,
         rows: &[&TableRow],
-        key_count: usize,
+        conflict: Conflict,
     ) -> Result<(), StatementError> {
         for rows in rows.chunks(ROWS_MAX) {
             self.check_sequences(table, rows[0]);
@@ -268,7 +268,7 @@ impl<D: Dialect> Session<'_, D> {
             // Without `WHERE`, SQLite would read `ON CONFLICT` as the condition of a join.
             let insert = input.statement::<D>(|input| {
                 let source = format!("SELECT {} FROM {input} WHERE TRUE", list.join(", "));
-                insert_sql(table, rows[0], key_count, &source)
+                insert_sql(table, rows[0], conflict, &source)
             })?;
             self.execute(&insert).await?;
         }

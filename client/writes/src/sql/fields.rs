@@ -1,5 +1,6 @@
 //! Conversion of serializable types to rows. Pure.
 
+use scatterhoard_pending::numbers::{Decimal, number};
 use scatterhoard_pending::{Identifier, Json, Value};
 use serde::de::{DeserializeOwned, Error as _, IgnoredAny, Visitor};
 use serde::{Deserializer, Serialize, forward_to_deserialize_any};
@@ -7,7 +8,6 @@ use serde::{Deserializer, Serialize, forward_to_deserialize_any};
 use super::catalog::{ColumnType, Kind, Table};
 use super::dialect::Record;
 use super::finite::check_finite;
-use super::numbers::{Decimal, number};
 use super::record::from_record;
 use super::session::TableRow;
 use super::table::JsonRow;

@@ -2,12 +2,12 @@
 //! if all of them name it in one form.
 
 use chrono::NaiveDate;
+use scatterhoard_pending::numbers::Decimal;
 use scatterhoard_pending::{Row, Value};
 use tracing::warn;
 
 use super::catalog::{ColumnType, Kind, Table};
 use super::dialect::Dialect;
-use super::numbers::Decimal;
 use super::session::{Origin, Session};
 use super::statement_error::StatementError;
 

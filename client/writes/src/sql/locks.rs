@@ -72,7 +72,7 @@ fn by_table_and_key<'a>(writes: &[Write<'a>]) -> BTreeMap<Vec<String>, Vec<&'a R
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for write in writes {
         if let Write::Changes(row, changes) = *write
-            && changes.iter().any(|(change, _)| !matches!(change, Change::Statement { .. }))
+            && changes.complete().any(|it| !matches!(it.change, Change::Statement { .. }))
         {
             let names = row.key().map(|(name, _)| name.to_string());
             groups

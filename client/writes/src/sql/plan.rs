@@ -7,15 +7,17 @@
 use std::mem::discriminant;
 use std::sync::Arc;
 
-use scatterhoard_pending::{Change, Factors, Row};
+use scatterhoard_pending::{Change, Changes, Factors, Identifier, Row, Value};
 
 use super::catalog::Table;
 
 /// One change of a row.
+#[derive(Clone, Copy)]
 pub(super) struct Item<'a> {
     pub(super) row: &'a Row<'a>,
     pub(super) change: &'a Change,
     pub(super) factors: &'a Factors,
+    pub(super) initial: &'a [(Identifier<'static>, Value)],
 }
 
 /// Changes of one kind to different rows of a table.
@@ -64,7 +66,14 @@ impl<'a> Plan<'a> {
     }
 }
 
-impl Item<'_> {
+impl<'a> Item<'a> {
+    pub(super) fn all(row: &'a Row<'a>, changes: &'a Changes) -> Vec<Self> {
+        changes
+            .complete()
+            .map(|it| Self { row, change: it.change, factors: it.factors, initial: it.initial })
+            .collect()
+    }
+
     /// True if it sets a column whose new value cascades to other rows.
     fn changes_reference_in(&self, table: &Table) -> bool {
         let (Change::Update(columns) | Change::Put(columns)) = self.change else { return false };

@@ -180,12 +180,13 @@ fn values_of(write: Write<'_>) -> Option<(&str, TableRow)> {
         Write::Insert(table, columns) => return Some((table, columns.clone())),
         Write::Changes(row, changes) => (row, changes),
     };
-    if changes.iter().all(|(change, _)| matches!(change, Change::Statement { .. })) {
+    if changes.complete().all(|it| matches!(it.change, Change::Statement { .. })) {
         return None;
     }
     let mut values: TableRow = row.key().map(|(name, value)| (name.into_owned(), value)).collect();
-    for (change, _) in changes.iter() {
-        let (Change::Update(columns) | Change::Put(columns)) = change else { continue };
+    for it in changes.complete() {
+        let (Change::Update(columns) | Change::Put(columns)) = it.change else { continue };
+        values.extend_from_slice(it.initial);
         for (name, change) in columns {
             if let ColumnChange::Set(value) = change {
                 values.push((name.clone(), value.clone()));

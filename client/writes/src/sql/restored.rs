@@ -4,6 +4,7 @@
 //! an error into `None`. So other forms of these columns are tried.
 
 use scatterhoard_pending::Value;
+use scatterhoard_pending::numbers::Decimal;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Error;
@@ -11,7 +12,6 @@ use serde_json::Error;
 use super::catalog::{ColumnType, Kind, Table};
 use super::dialect::Record;
 use super::fields::{Fields, struct_fields};
-use super::numbers::Decimal;
 use super::record::from_record;
 use super::values::{TimeForm, document};
 use crate::SqlOptions;

@@ -10,6 +10,7 @@ use tracing::warn;
 
 use super::catalog::{ColumnDefault, ColumnType, Kind, Table, quoted};
 use super::dialect::{Dialect, Parameter, Record, Usage};
+use super::plan::Item;
 use super::render::Template;
 use super::session::{Origin, Session, TableRow, Write, rendered};
 use super::statement_error::StatementError;
@@ -20,30 +21,36 @@ pub(super) struct Update<'a> {
     pub(super) row: &'a Row<'a>,
     pub(super) columns: &'a Columns,
     pub(super) factors: &'a Factors,
+    pub(super) initial: &'a [(Identifier<'static>, Value)],
+}
+
+/// The effect of an `INSERT` on a row that another transaction has just created. Its first columns are the key.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Conflict {
+    Fail,
+    Overwrite { key_count: usize },
+    Keep { key_count: usize },
 }
 
 impl<D: Dialect> Session<'_, D> {
     pub(super) async fn write(&mut self, write: Write<'_>) -> Result<(), StatementError> {
         match write {
             Write::Changes(row, changes) => {
-                let changes: Vec<_> = changes.iter().collect();
-                for (change, factors) in changes {
-                    self.write_change(row, change, factors).await?;
+                for item in Item::all(row, changes) {
+                    self.write_change(item).await?;
                 }
                 Ok(())
             }
             Write::Insert(table, columns) => {
                 let table = self.table(table).await?;
-                self.insert(&table, columns, 0).await
+                self.insert(&table, columns, Conflict::Fail).await
             }
         }
     }
 
     pub(super) async fn write_change(
         &mut self,
-        row: &Row<'_>,
-        change: &Change,
-        factors: &Factors,
+        Item { row, change, factors, initial }: Item<'_>,
     ) -> Result<(), StatementError> {
         let written = async {
             if let Change::Statement { statement, .. } = change {
@@ -55,8 +62,10 @@ impl<D: Dialect> Session<'_, D> {
             let table = self.table(row.table()).await?;
             self.check_key(&table, row)?;
             let is_matched = match change {
-                Change::Put(columns) => self.put(Update { row, columns, factors }).await?,
-                Change::Update(columns) => self.update(Update { row, columns, factors }).await?,
+                Change::Put(columns) => self.put(Update { row, columns, factors, initial }).await?,
+                Change::Update(columns) => {
+                    self.update(Update { row, columns, factors, initial }).await?
+                }
                 Change::Delete | Change::Statement { .. } => {
                     let delete = Template::new(format!("DELETE FROM {} AS target", table.name), []);
                     is_one(self.execute(&with_key::<D>(delete, &table, row)?).await?)?
@@ -152,8 +161,7 @@ impl<D: Dialect> Session<'_, D> {
             return self.update(update).await;
         }
         let (new_row, relative) = update.for_new_row()?;
-        let key_count = update.row.key().len();
-        self.insert(&table, &new_row, key_count).await?;
+        self.insert(&table, &new_row, update.conflict()).await?;
         Ok(relative.is_empty() || self.update(Update { columns: &relative, ..update }).await?)
     }
 
@@ -162,7 +170,7 @@ impl<D: Dialect> Session<'_, D> {
         &mut self,
         table: &Table,
         columns: &TableRow,
-        key_count: usize,
+        conflict: Conflict,
     ) -> Result<(), StatementError> {
         self.check_sequences(table, columns);
         let (mut insert, mut placeholders) = (Template::default(), Vec::new());
@@ -170,7 +178,7 @@ impl<D: Dialect> Session<'_, D> {
             placeholders.push(bind::<D>(&mut insert, table, name, value.clone(), Usage::Stored)?);
         }
         let source = format!("VALUES ({})", placeholders.join(", "));
-        insert.sql = insert_sql(table, columns, key_count, &source);
+        insert.sql = insert_sql(table, columns, conflict, &source);
         self.execute(&insert).await.map(drop)
     }
 
@@ -288,13 +296,29 @@ impl<'a> Update<'a> {
             self.row.key().map(|(name, value)| (name.into_owned(), value)).collect();
         let mut relative = Columns::new();
         for (name, change) in self.columns {
-            if !change.is_absolute() {
+            // With initial values, the `INSERT` may have no effect.
+            if !change.is_absolute() || !self.initial.is_empty() {
                 relative.push((name.clone(), change.clone()));
-            } else if !self.row.key().any(|(key, _)| key == *name) {
+            }
+            if change.is_absolute() && !self.row.key().any(|(key, _)| key == *name) {
                 new_row.push((name.clone(), change.apply_to(&Value::Null)?));
             }
         }
+        for column in self.initial {
+            if new_row.iter().all(|(name, _)| *name != column.0) {
+                new_row.push(column.clone());
+            }
+        }
         Ok((new_row, relative))
+    }
+
+    /// Initial values must not replace those of an existing row.
+    pub(super) fn conflict(&self) -> Conflict {
+        let key_count = self.row.key().len();
+        match self.initial {
+            [] => Conflict::Overwrite { key_count },
+            [_, ..] => Conflict::Keep { key_count },
+        }
     }
 }
 
@@ -342,22 +366,30 @@ pub(super) fn linear(
     }
 }
 
-/// An `INSERT` for rows with the same columns as this one. If `key_count` is not 0, so many of them are the key, and a row
-/// that another transaction has just created is overwritten.
-pub(super) fn insert_sql(table: &Table, row: &TableRow, key_count: usize, source: &str) -> String {
+/// An `INSERT` for rows with the same columns as this one.
+pub(super) fn insert_sql(
+    table: &Table,
+    row: &TableRow,
+    conflict: Conflict,
+    source: &str,
+) -> String {
     let names: Vec<_> = row.iter().map(|(name, _)| quoted(name)).collect();
     let has_identity =
         row.iter().any(|(name, _)| table.column(name.as_str()).is_ok_and(|it| it.is_identity));
     let overriding = if has_identity { " OVERRIDING SYSTEM VALUE" } else { "" };
     let insert = format!("INSERT INTO {} ({}){overriding} {source}", table.name, names.join(", "));
-    let (key, others) = names.split_at(key_count);
+    let (key, others) = match conflict {
+        Conflict::Fail => return insert,
+        Conflict::Overwrite { key_count } => names.split_at(key_count),
+        Conflict::Keep { key_count } => (&names[..key_count], &[][..]),
+    };
     let updates: Vec<_> = others.iter().map(|name| format!("{name} = excluded.{name}")).collect();
-    let has_special_index = row[..key_count]
+    let has_special_index = row[..key.len()]
         .iter()
         .all(|(name, _)| table.column(name.as_str()).is_ok_and(|it| it.has_special_index));
     match (key.join(", "), updates.join(", ")) {
         // With such an index, a conflict is a rejection, and the next attempt finds the row.
-        (key, _) if key.is_empty() || has_special_index => insert,
+        _ if has_special_index => insert,
         (key, updates) if updates.is_empty() => format!("{insert} ON CONFLICT ({key}) DO NOTHING"),
         (key, updates) => format!("{insert} ON CONFLICT ({key}) DO UPDATE SET {updates}"),
     }

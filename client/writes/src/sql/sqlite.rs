@@ -1,5 +1,6 @@
 //! SQLite.
 
+use scatterhoard_pending::numbers::{Decimal, exceeds_mantissa, is_rounded_by};
 use scatterhoard_pending::{ColumnChange, Value};
 use sqlx::error::DatabaseError;
 use sqlx::query::Query;
@@ -11,7 +12,6 @@ use sqlx::{
 
 use super::catalog::{Catalog, ColumnDefault, ColumnType, Kind, Table, quoted_table};
 use super::dialect::{Dialect, Parameter, Record, Usage};
-use super::numbers::{Decimal, exceeds_mantissa, is_rounded_by};
 use super::render::{Rendered, Template};
 use super::statement_error::StatementError;
 use super::values::{bytes, parse_time, timestamp_text, with_sqlite_time};

@@ -3,21 +3,13 @@
 use std::fmt::Write as _;
 
 use chrono::{DateTime, FixedOffset, NaiveDateTime, Utc};
-use scatterhoard_pending::{Json, Value};
+use scatterhoard_pending::{Json, Value, json_values};
 
-use super::numbers::number;
 use crate::{Reason, SqlOptions};
 
 /// Converts a value in JSON. Arrays and objects remain documents.
 pub(super) fn value(json: &str) -> Result<Value, Reason> {
-    Ok(match json.as_bytes().first() {
-        Some(b'"') => Value::Text(serde_json::from_str(json)?),
-        Some(b'n') => Value::Null,
-        Some(b't') => Value::Bool(true),
-        Some(b'f') => Value::Bool(false),
-        Some(b'[' | b'{') => Value::Json(Json::new(json)?),
-        _ => number(json),
-    })
+    Ok(json_values::untagged(json)?)
 }
 
 /// Returns the array or object that a text contains.

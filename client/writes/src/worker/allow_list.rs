@@ -15,7 +15,7 @@ pub(super) struct AllowList {
 impl AllowList {
     /// Returns the reason for which a row must not be written.
     pub(super) fn check(&self, row: &BatchRow) -> Result<(), String> {
-        row.changes.iter().try_for_each(|(change, _)| match change {
+        row.changes.complete().try_for_each(|it| match it.change {
             Change::Update(_) | Change::Put(_) | Change::Delete => self.check_one(&row.row, None),
             Change::Statement { statement, .. } => self.check_one(&row.row, Some(statement)),
         })

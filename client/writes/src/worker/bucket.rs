@@ -57,8 +57,8 @@ pub(super) struct BucketWorker<S> {
     timeout_factor: u32,
     /// The last batch that this worker tried to write.
     last_batch: Option<BatchNumber>,
-    /// The bucket had a batch that it gives only to [`RequestV2::Take`].
-    needs_version_2: bool,
+    /// Number of the kinds of `Take` that the bucket has refused. An older cluster does not know the later ones.
+    refused_takes_count: u8,
     /// The last batch that this worker has confirmed.
     confirmed: BatchNumber,
     /// The number of the last written batch that the cluster did not know.
@@ -130,7 +130,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             has_failed: false,
             timeout_factor: 1,
             last_batch: None,
-            needs_version_2: false,
+            refused_takes_count: 0,
             confirmed: BatchNumber(0),
             last_unknown: AtomicU64::new(0),
             checked_at: None,
@@ -177,7 +177,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             }
         }
         // The error may be that of a new cluster with an older version.
-        self.needs_version_2 = false;
+        self.refused_takes_count = 0;
         self.error = Some(error);
         self.release().await;
         Next::Retry(pause)
@@ -206,8 +206,8 @@ impl<S: TransactionalSink> BucketWorker<S> {
     async fn take_and_write(&mut self) -> Result<Next, BucketError> {
         let error = self.error.as_ref().map_or_else(String::new, ToString::to_string);
         let mut reply = self.take(&error).await?;
-        if reply == Reply::Refused(Refusal::UnknownBatch) {
-            self.needs_version_2 = true;
+        while reply == Reply::Refused(Refusal::UnknownBatch) && self.refused_takes_count < 2 {
+            self.refused_takes_count += 1;
             reply = self.take("").await?;
         }
         self.error = None;
@@ -242,11 +242,10 @@ impl<S: TransactionalSink> BucketWorker<S> {
     /// Gets or renews the lease, and reports an error unless it is empty.
     async fn take(&self, error: &str) -> Result<Reply, BucketError> {
         let (worker, lease_ms, rows_max) = (self.id, self.shared.lease_ms, self.shared.rows_max);
-        let take = match self.needs_version_2 {
-            true => RequestV2::Take { worker, lease_ms, rows_max, error },
-            false => {
-                Request::Take { worker, lease_ms, rows_max, bytes_max: u32::MAX, error }.into()
-            }
+        let take = match self.refused_takes_count {
+            0 => Request::Take { worker, lease_ms, rows_max, bytes_max: u32::MAX, error }.into(),
+            1 => RequestV2::Take { worker, lease_ms, rows_max, error },
+            2.. => RequestV2::TakeV5 { worker, lease_ms, rows_max, error },
         };
         self.request(take).await
     }

@@ -3,9 +3,11 @@
 use std::borrow::Cow;
 use std::marker::PhantomData;
 
-use scatterhoard_pending::{ColumnOperation, Identifier, InvalidIdentifier, Operation, Row, Value};
+use scatterhoard_pending::{
+    ColumnOperation, Identifier, InvalidIdentifier, Operation, OperationV2, Row, Value,
+};
 
-use super::WriteError;
+use super::{RowOperation, WriteError, values};
 
 /// A column with a 64-bit integer. `NULL` counts as 0.
 ///
@@ -34,7 +36,8 @@ pub struct Column<K> {
 #[derive(Clone, Debug)]
 pub struct Field<K> {
     /// An invalid name is an error of the write.
-    pub(super) names: Result<(Row<'static>, Identifier<'static>), WriteError>,
+    names: Result<(Row<'static>, Identifier<'static>), WriteError>,
+    initial: Option<Vec<(Identifier<'static>, Value)>>,
     kind: PhantomData<K>,
 }
 
@@ -85,7 +88,7 @@ impl<K> Column<K> {
         key: impl IntoIterator<Item = (C, V)>,
     ) -> Field<K> {
         let names = || Ok((Row::new(&self.table, key)?, self.column.clone()?));
-        Field { names: names(), kind: PhantomData }
+        Field { names: names(), initial: None, kind: PhantomData }
     }
 }
 
@@ -94,13 +97,46 @@ impl<K> Field<K> {
     #[must_use]
     pub fn with_group(self, group: impl Into<Value>) -> Self {
         let names = self.names.map(|(row, column)| (row.with_group(group), column));
-        Self { names, kind: PhantomData }
+        Self { names, ..self }
     }
 
-    pub(super) fn operation(
+    /// If the row does not exist, the operation first creates it with these columns, and the defaults of the table in all
+    /// others. The key columns need a unique index.
+    ///
+    /// ```
+    /// let views = scatterhoard_writes::Counter::new("daily", "views");
+    /// let today = views.row("day", "2026-01-31").or_insert([("views", 0)]);
+    /// # let _ = today;
+    /// ```
+    ///
+    /// It needs cluster version 5, and waits in the queue for a worker that knows it. Upgrade all readers first: a library of
+    /// 0.1.3 cannot read such a pending row. Your own `TransactionalSink` reads the values from `Changes::complete`.
+    #[must_use]
+    pub fn or_insert<C: AsRef<str>, V: Into<Value>>(
         self,
-        operation: ColumnOperation,
-    ) -> Result<(Row<'static>, Operation<'static>), WriteError> {
-        self.names.map(|(row, column)| (row, Operation::Column { column, operation }))
+        initial: impl IntoIterator<Item = (C, V)>,
+    ) -> Self {
+        match values(initial) {
+            Ok(initial) => Self { initial: Some(initial), ..self },
+            Err(error) => Self { names: Err(error.into()), ..self },
+        }
+    }
+
+    pub(super) fn operation(self, operation: ColumnOperation) -> Result<RowOperation, WriteError> {
+        self.any_operation(|column| Operation::Column { column, operation }.into())
+    }
+
+    pub(super) fn any_operation(
+        self,
+        of_column: impl FnOnce(Identifier<'static>) -> OperationV2<'static>,
+    ) -> Result<RowOperation, WriteError> {
+        let (row, column) = self.names?;
+        let operation = match self.initial {
+            Some(initial) => {
+                OperationV2::WithInitial { initial, operation: Box::new(of_column(column)) }
+            }
+            None => of_column(column),
+        };
+        Ok((row, operation))
     }
 }

@@ -152,7 +152,7 @@ impl Producer {
                     }
                 }
                 Err(error @ WriteError::NeedsUpgrade(_)) => {
-                    self.refuse_version_2(operations.into_iter().zip(replies), &error);
+                    self.refuse_newest(operations, replies, &error);
                 }
                 Err(error) => {
                     for reply in replies {
@@ -163,15 +163,17 @@ impl Producer {
         }
     }
 
-    /// Fails the operations that the cluster does not know. The others only shared their request, and are sent again.
-    fn refuse_version_2(
+    /// Fails the operations that need the highest cluster version. The others only shared their request, and are sent again.
+    fn refuse_newest(
         &self,
-        refused: impl Iterator<Item = (RowOperation, ReplySender)>,
+        operations: Vec<RowOperation>,
+        replies: Vec<ReplySender>,
         error: &WriteError,
     ) {
         let mut known = Vec::new();
-        for (operation, reply) in refused {
-            if operation.1.needs_version_2() {
+        let newest = operations.iter().map(|(_, it)| it.cluster_version()).max();
+        for (operation, reply) in operations.into_iter().zip(replies) {
+            if Some(operation.1.cluster_version()) == newest {
                 let _ = reply.send(Err(error.clone()));
             } else {
                 known.push(Waiting { request_bytes: request_bytes(&operation), operation, reply });

@@ -115,3 +115,25 @@ async fn a_batch_is_written_although_its_rows_are_never_free() {
     }
     assert_eq!(app.select("sum(likes)", "posts").await, "3");
 }
+
+#[tokio::test]
+async fn initial_values_do_not_replace_a_row_that_another_transaction_creates() {
+    let app = Application::postgres(SCHEMA).await;
+    // One row has other statements than several.
+    for (ids, expected) in [(2..3, "41"), (2..4, "41,8")] {
+        app.run("DELETE FROM videos").await;
+        let mut other = transaction(&app, "INSERT INTO videos VALUES (2, 40)").await;
+        for id in ids {
+            let likes = Counter::new("videos", "likes").row("id", id).with_group(0);
+            app.writes.add(likes.or_insert([("likes", 7)]), 1).await.unwrap();
+        }
+        let worker = app.worker(&app.sink, &["videos"]).start();
+        while app.select("count(*)", "pg_stat_activity WHERE wait_event_type = 'Lock'").await == "0"
+        {
+            app.run("SELECT pg_sleep(0.01)").await;
+        }
+        other.execute("COMMIT").await.unwrap();
+        app.finish(worker).await;
+        assert_eq!(app.select("likes", "videos ORDER BY id").await, expected);
+    }
+}

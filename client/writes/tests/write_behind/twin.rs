@@ -77,10 +77,15 @@ const COUNTERS: [Type; 5] = [
     exact("real", "@::float8", "3|16777216"),
 ];
 
+/// Names of columns, with their texts.
+type Columns = Vec<(String, Option<&'static str>)>;
+
 #[derive(Debug)]
 enum Operation {
-    /// Names of columns, with their texts.
-    Put(Vec<(String, Option<&'static str>)>),
+    Put(Columns),
+    Update(Columns),
+    /// Adds 1, with these initial values.
+    AddOrInsert(Columns),
     Add(i64),
     Multiply(i64),
     Merge(i64),
@@ -158,14 +163,18 @@ impl<'a> Run<'a> {
     }
 
     fn operation(&mut self) -> Operation {
-        match self.rng.random_range(0..10) {
-            0..5 => {
+        match self.rng.random_range(0..14) {
+            kind @ (0..5 | 10..) => {
                 let mut columns = Vec::new();
                 for (index, column) in self.values.clone().into_iter().enumerate() {
                     let text = self.rng.random_bool(0.9).then(|| self.pick(column.texts));
                     columns.extend(self.rng.random_bool(0.6).then(|| (format!("v{index}"), text)));
                 }
-                Operation::Put(columns)
+                match kind {
+                    10 => Operation::Update(columns),
+                    11.. => Operation::AddOrInsert(columns),
+                    _ => Operation::Put(columns),
+                }
             }
             5..7 => Operation::Add(self.rng.random_range(-4..9)),
             7 => Operation::Multiply(self.rng.random_range(0..3)),
@@ -179,12 +188,19 @@ impl<'a> Run<'a> {
         let twin = format!("{}_twin", self.table);
         let update = |list: String| format!("UPDATE {twin} SET {list} WHERE id = {id}");
         let sql = match operation {
-            Operation::Put(columns) => {
+            Operation::Put(columns)
+            | Operation::Update(columns)
+            | Operation::AddOrInsert(columns) => {
                 let names: String = columns.iter().flat_map(|(name, _)| [", ", name]).collect();
                 let values: String =
                     columns.iter().map(|it| ", ".to_owned() + &literal(it.1)).collect();
-                match &*self.app.select("id", &format!("{twin} WHERE id = {id}")).await {
-                    "" => format!("INSERT INTO {twin} (id{names}) VALUES ({id}{values})"),
+                let insert = format!("INSERT INTO {twin} (id{names}) VALUES ({id}{values})");
+                let add = update("n = n + 1".to_owned());
+                match (operation, &*self.app.select("id", &format!("{twin} WHERE id = {id}")).await)
+                {
+                    (Operation::Put(_), "") => insert,
+                    (Operation::AddOrInsert(_), "") => format!("{insert}; {add}"),
+                    (Operation::AddOrInsert(_), _) => add,
                     _ => update(format!("(n, id{names}) = (n, id{values})")),
                 }
             }
@@ -208,10 +224,15 @@ impl<'a> Run<'a> {
         let counter = Counter::new(self.table.clone(), "n").row("id", id).with_group(0);
         let map = Map::new(self.table.clone(), "doc").row("id", id).with_group(0);
         let value = |text: Option<&str>| Value::from(text.map(|it| it.trim_start_matches('!')));
+        let values =
+            |columns: &Columns| columns.clone().into_iter().map(|(name, text)| (name, value(text)));
         let sent = match operation {
-            Operation::Put(columns) => {
-                let columns = columns.iter().map(|(name, text)| (name, value(*text)));
-                writes.put(row(&self.table, id), columns).await
+            Operation::Put(columns) => writes.put(row(&self.table, id), values(columns)).await,
+            Operation::Update(columns) => {
+                writes.update(row(&self.table, id), values(columns)).await
+            }
+            Operation::AddOrInsert(columns) => {
+                writes.add(counter.or_insert(values(columns)), 1).await
             }
             Operation::Add(amount) => writes.add(counter, *amount).await,
             Operation::Multiply(factor) => writes.mul(counter, *factor).await,
@@ -228,7 +249,10 @@ impl<'a> Run<'a> {
         self.history.push(format!("{id}: {operation:?}"));
         let may_be_rejected = self.protected_id == Some(id)
             || match &operation {
-                Operation::Put(columns) => {
+                Operation::AddOrInsert(_) if self.counter.declared == "real" => true,
+                Operation::Put(columns)
+                | Operation::Update(columns)
+                | Operation::AddOrInsert(columns) => {
                     columns.iter().flat_map(|it| it.1).any(|it| it.starts_with('!'))
                 }
                 Operation::Add(_) | Operation::Multiply(_) => self.counter.declared == "real",
@@ -241,7 +265,9 @@ impl<'a> Run<'a> {
         self.write_valid().await?;
         self.send(id, &operation).await;
         let is_rejected = self.app.flush(self.sink, &self.table).await.rejected_rows > 0;
-        if !is_rejected && !self.apply_to_twin(id, &operation).await {
+        // Without a row, only plain SQL still parses each literal.
+        let is_void = matches!(operation, Operation::Update(_)) && self.load(id).await?.is_none();
+        if !is_rejected && !is_void && !self.apply_to_twin(id, &operation).await {
             return Err("plain SQL rejects the operation".to_owned());
         }
         self.compare().await

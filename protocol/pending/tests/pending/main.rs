@@ -7,6 +7,7 @@ mod merging;
 mod model;
 mod operations;
 mod random;
+mod senders;
 mod values;
 mod version_2;
 mod world;

@@ -1,4 +1,4 @@
-//! Multiplications and statements with a value, and workers that know neither.
+//! Operations of later cluster versions, and workers that do not know them.
 
 use proptest::collection::vec;
 use proptest::option;
@@ -57,6 +57,19 @@ fn take_v2(harness: &mut Harness, worker: u64) -> Reply {
     harness.apply(RequestV2::Take { worker, lease_ms: 5000, rows_max: 1000, error: "" })
 }
 
+fn take_v5(harness: &mut Harness, worker: u64) -> Reply {
+    let take =
+        RequestV2::TakeV5 { worker: WorkerId(worker), lease_ms: 5000, rows_max: 1000, error: "" };
+    harness.apply(RequestV2::decode(&encoded(&take)).expect("encoded above"))
+}
+
+fn initially(likes: i64, operation: OperationV2<'static>) -> OperationV2<'static> {
+    OperationV2::WithInitial {
+        initial: vec![(name("likes"), likes.into())],
+        operation: Box::new(operation),
+    }
+}
+
 fn read(harness: &Harness, content: Option<RowContent>) -> Option<RowContent> {
     let Answer::Row(row) = harness.bucket.read(&Query::Row(post(17))) else { unreachable!() };
     row.combine(content, row.confirmed).expect("all effects are known")
@@ -70,6 +83,9 @@ fn any_operation() -> impl Strategy<Value = OperationV2<'static>> {
         2 => (counter(), -9_i64..9).prop_map(|(column, amount)| add(column, amount).into()),
         6 => (counter(), -2_i64..3).prop_map(|(column, factor)| mul(column, factor)),
         1 => (-9_i64..9, 0_u64..2).prop_map(|(likes, delay_ms)| sets_likes(likes, delay_ms)),
+        1 => (counter(), -9_i64..9).prop_map(|(column, it)| OperationV2::Update(vec![(name(column), it.into())])),
+        2 => (counter(), -9_i64..9).prop_map(|(column, likes)| initially(likes, add(column, 1).into())),
+        1 => (counter(), -9_i64..9).prop_map(|(column, likes)| initially(likes, mul(column, 2))),
     ]
 }
 
@@ -83,6 +99,14 @@ fn apply_to_model(row: &mut ModelRow, operation: &OperationV2<'_>) {
         }
         OperationV2::StatementWithValue { columns, .. } => {
             model::apply(row, &Operation::Put(columns.clone()));
+        }
+        OperationV2::Update(_) if row.is_none() => {}
+        OperationV2::Update(columns) => model::apply(row, &Operation::Put(columns.clone())),
+        OperationV2::WithInitial { initial, operation } => {
+            if row.is_none() {
+                model::apply(row, &Operation::Put(initial.clone()));
+            }
+            apply_to_model(row, operation);
         }
         other => panic!("{other:?}"),
     }
@@ -103,7 +127,7 @@ proptest! {
             prop_assert!(write(&mut harness, group).iter().all(|&it| it == Outcome::Accepted));
             group.iter().for_each(|operation| apply_to_model(&mut expected, operation));
             appended.append(merged(group)).expect("no overflow");
-            let taken = take_v2(&mut harness, 1);
+            let taken = take_v5(&mut harness, 1);
             let mut snapshot = Vec::new();
             harness.bucket.encode(&mut snapshot);
             let copy = Bucket::decode(&snapshot).expect("encoded above");
@@ -217,4 +241,35 @@ fn only_requests_with_new_operations_need_version_2() {
         bytes[0] = 1;
         assert!(RequestV2::decode(&bytes).is_err(), "it must not bypass the version");
     }
+}
+
+#[test]
+fn older_workers_get_updates_but_no_initial_values() {
+    let mut harness = Harness::new();
+    write(&mut harness, &[OperationV2::Update(vec![(name("likes"), 1.into())])]);
+    let batch = harness.take_batch(9);
+    assert!(matches!(batch.rows[0].changes.as_slice(), [Change::Update(_)]));
+    harness.confirm(&batch);
+
+    write(&mut harness, &[initially(5, add("likes", 1).into())]);
+    harness.now_ms += 10_000;
+    assert_eq!(harness.take(9), Reply::Refused(Refusal::UnknownBatch));
+    assert_eq!(take_v2(&mut harness, 9), Reply::Refused(Refusal::UnknownBatch));
+    assert!(harness.statistics().last_error.unwrap().0.contains("0.1.4"));
+    let Reply::Batch(batch) = take_v5(&mut harness, 1) else { panic!("the lease is free") };
+    assert!(matches!(take_v2(&mut harness, 9), Reply::Busy { .. }));
+    let changes = &batch.rows[0].changes;
+    assert!(matches!(changes.as_slice(), [Change::Statement { .. }]));
+    assert!(matches!(changes.iter().next(), Some((Change::Statement { .. }, _))));
+    assert_eq!(changes.complete().next().unwrap().initial, [(name("likes"), 5.into())]);
+}
+
+#[test]
+fn a_request_of_version_2_cannot_carry_a_later_operation() {
+    let operations = vec![(post(17), OperationV2::Update(Vec::new()))];
+    let producer = Harness::new().register();
+    let mut bytes = encoded(&RequestV2::Write { producer, sequence: 1, operations });
+    assert!(RequestV2::needs_version_5(&bytes));
+    bytes[0] = 2;
+    assert!(RequestV2::decode(&bytes).is_err());
 }

@@ -1,6 +1,7 @@
 //! Values for the columns of PostgreSQL, which rounds and truncates without an error. Pure.
 
 use chrono::NaiveTime;
+use scatterhoard_pending::numbers::{Decimal, exceeds_mantissa, is_rounded_by};
 use scatterhoard_pending::{Json, Value};
 use serde_json::value::RawValue;
 
@@ -8,7 +9,6 @@ use super::time_texts::{Zone, has_time, zone};
 use crate::Reason;
 use crate::sql::catalog::{ColumnType, Kind};
 use crate::sql::dialect::{Parameter, Usage};
-use crate::sql::numbers::{Decimal, exceeds_mantissa, is_rounded_by};
 use crate::sql::values::{bytes, hexadecimal, timestamp, timestamp_text, value};
 
 /// 2^63.

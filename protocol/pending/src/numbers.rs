@@ -1,24 +1,26 @@
-//! Decimal numbers as texts, and whether other types hold them exactly. Pure.
+//! Decimal numbers as texts, and whether other types hold them exactly.
 
 use std::fmt::LowerExp;
 use std::str::FromStr;
 
-use scatterhoard_pending::Value;
+use crate::Value;
 
 /// Many programs write each `f64` with this number of digits, also if fewer identify it.
 const DOUBLE_DIGITS: usize = 17;
 
 /// The magnitude of a decimal number.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Decimal {
+pub struct Decimal {
     /// Without leading and trailing zeros.
     digits: String,
     /// Position of the last digit after the point: 2 for 0.25, -2 for 300.
-    pub(super) scale: i64,
+    pub scale: i64,
 }
 
 impl Decimal {
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    /// Parses a number, which may have a sign and an exponent.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
         let text = text.strip_prefix(['-', '+']).unwrap_or(text);
         let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
@@ -38,7 +40,8 @@ impl Decimal {
 }
 
 /// Returns true if the text is a number with more digits than `F` holds, or out of its range.
-pub(super) fn is_rounded_by<F: FromStr + LowerExp>(text: &str) -> bool {
+#[must_use]
+pub fn is_rounded_by<F: FromStr + LowerExp>(text: &str) -> bool {
     let (Some(decimal), Ok(float)) = (Decimal::parse(text), text.trim().parse::<F>()) else {
         return false;
     };
@@ -53,13 +56,15 @@ pub(super) fn is_rounded_by<F: FromStr + LowerExp>(text: &str) -> bool {
 }
 
 /// Returns true if the integer changes in a floating-point number with this many bits in its mantissa.
-pub(super) fn exceeds_mantissa(integer: i64, bits: u32) -> bool {
+#[must_use]
+pub fn exceeds_mantissa(integer: i64, bits: u32) -> bool {
     integer != 0 && integer.unsigned_abs().ilog2() - integer.trailing_zeros() >= bits
 }
 
 /// Parses a number in JSON. One that fits neither `i64` nor `f64` remains a text, which the database converts to the type of
 /// its column.
-pub(super) fn number(json: &str) -> Value {
+#[must_use]
+pub fn number(json: &str) -> Value {
     let exact = match json.contains(['.', 'e', 'E']) {
         true => {
             let is_exact =
