@@ -118,6 +118,8 @@ pub enum Feature {
     ForwardedHits,
     /// Requests for the number of followers that have a log, for `WAIT`.
     FollowerCounts,
+    /// Steps of queues for senders, updates and initial values, and the read of a bucket's newest time.
+    RowWrites,
 }
 
 impl Feature {
@@ -155,6 +157,7 @@ impl Feature {
             | Self::SharedPolicy
             | Self::ForwardedHits
             | Self::FollowerCounts
+            | Self::RowWrites
             | Self::SizedBlocks => ClusterVersion(5),
         }
     }
@@ -192,6 +195,7 @@ impl Feature {
             Self::SizedBlocks => "trimming in blocks of limited size",
             Self::ForwardedHits => "the hits of forwarded reads",
             Self::FollowerCounts => "a wait for followers",
+            Self::RowWrites => "HOARD.WRITE, or a pending update or initial value",
             Self::OneMaster => "one master",
             Self::Links => "a report about links",
             Self::TimeReset => "a step back of the time",

@@ -309,6 +309,9 @@ pub enum CommandError {
     /// The request of `HOARD.PENDING` is malformed, or of a newer version.
     #[error("ERR malformed request: HOARD.PENDING is the protocol of the client library")]
     PendingRequest,
+    /// An argument of `HOARD.WRITE` or a related command, and the reason. Printable.
+    #[error("ERR invalid {0}")]
+    InvalidArgument(String),
     /// An invalid argument of `BF.RESERVE`, `BF.INSERT` or `BF.INFO`. Texts of RedisBloom in Redis 8.
     #[error("{0}")]
     Filter(&'static str),

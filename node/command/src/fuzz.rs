@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use scatterhoard_pending::{Bucket, BucketName};
+use scatterhoard_pending::{Answer, Bucket, BucketName, Json, Query};
 use scatterhoard_resp::{
     Args, AuthState, Decoded, Decoder, Encoder, Limits, Protocol, ReplyLimits, Value,
 };
@@ -19,8 +19,8 @@ use scatterhoard_store::{
 
 use crate::{
     Command, CommandError, CrossSlot, Glob, Invalidate, KeyspaceCommand, LeaseCommand,
-    ServerCommand, Split, encode_error, encode_reply, keys_of_read, keys_of_write, parse, resolve,
-    split_read, split_write, write_help, write_query,
+    QueueCommand, ServerCommand, Split, encode_error, encode_reply, keys_of_read, keys_of_write,
+    parse, resolve, split_read, split_write, write_help, write_query,
 };
 
 const SEED: u64 = 42;
@@ -128,6 +128,7 @@ impl Partition {
             Command::Server(ServerCommand::Help(topic)) => {
                 check_reply(|encoder| write_help(encoder, topic));
             }
+            Command::Server(ServerCommand::Queue(command)) => self.read_row(*command),
             Command::Atomic(_)
             | Command::Server(_)
             | Command::Session(_)
@@ -158,6 +159,19 @@ impl Partition {
             }
         };
         check_reply(|encoder| encode_reply(encoder, &reply));
+    }
+
+    fn read_row(&self, command: QueueCommand<'_>) {
+        let QueueCommand::Row { row, written, selected, .. } = command else { return };
+        for (_, bucket) in self.leader.pending_buckets(self.now) {
+            if let Answer::Row(pending) = bucket.read(&Query::Row(row.borrowed()))
+                && let Ok(json) = selected.combine(&pending, written)
+            {
+                let is_deep =
+                    json.matches(['[', '{']).count() > scatterhoard_pending::JSON_DEPTH_MAX;
+                assert!(is_deep || Json::new(&*json).is_ok(), "{json}");
+            }
+        }
     }
 
     fn write(&mut self, write: Write<'_>) {
@@ -460,6 +474,18 @@ mod tests {
     /// Typical command lines; they cover most kinds of keys, values and options.
     const EXAMPLES: &[&str] = &[
         "XADD x 1-1 a 1\nXADD x 1-* b 2\nXADD x MAXLEN 2 * c 3\nXDEL x 1-2\nXREVRANGE x + (1 COUNT 2\nXLEN x\n",
+        r#"HOARD.WRITE q t '{"id":1}' ID a 1 INIT '{"n":2,"b":{"$bytes":"00ff"}}' ADD n 1
+           HOARD.WRITE q t '{"id":1}' ID a 1 MUL n 3
+           HOARD.WRITE q t '{"id":1}' UPDATE '{"f":1.5e3,"at":{"$micros":1},"d":{"$json":"\n"}}'
+           HOARD.ROW q t '{"id":1}' 0 null
+           HOARD.WRITTEN q 1
+        "#,
+        r#"HOARD.WRITE q s.t '{"a":"x","b":true}' GROUP 7 PUSH l '[1,{"a":null}]'
+           HOARD.WRITE q s.t '{"a":"x","b":true}' GROUP 7 MERGE m '{"k":1}'
+           HOARD.WRITE q s.t '{"a":"x","b":true}' GROUP 7 UNSET m j
+           HOARD.ROW q s.t '{"a":"x","b":true}' GROUP 7 5 '{"l":[],"m":"{}"}'
+           HOARD.WRITE q s.t '{"a":"x","b":true}' DELETE
+        "#,
         "XADD x 5 a 1\nXTRIM x MINID ~ 9 LIMIT 5\nXSETID x 7 ENTRIESADDED 3\nXREAD STREAMS x {x}2 0 $\n",
         "XGROUP CREATE x g $ MKSTREAM\nXADD x 1 a 1\nXREADGROUP GROUP g c STREAMS x x > 0\nXACK x g 1\nXINFO GROUPS x\n",
         "XADD x 1 a 1\nXGROUP CREATE x g 0\nXCLAIM x g c 0 1 FORCE IDLE 5\nXAUTOCLAIM x g d 5 -\nXPENDING x g - + 9\n",

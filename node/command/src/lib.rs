@@ -73,7 +73,7 @@ pub use scatterhoard_store::Glob;
 pub use scatterhoard_store::{Keys, keys_of_read, keys_of_write};
 pub use server::{
     AclCommand, CommandFilter, CommandQuery, ConfigCommand, LatencyCommand, MemoryCommand,
-    Migration, ServerCommand, SlowLogCommand,
+    Migration, QueueCommand, ServerCommand, SlowLogCommand,
 };
 pub use session::{Credentials, Hello, SessionCommand};
 pub use slow_log::slow_log_words;

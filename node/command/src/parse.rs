@@ -44,6 +44,7 @@ pub(crate) mod persistence;
 pub(crate) mod pubsub;
 pub(crate) mod queues;
 pub(crate) mod restore;
+pub(crate) mod rows;
 pub(crate) mod scripting;
 pub(crate) mod server;
 pub(crate) mod sets;

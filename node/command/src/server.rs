@@ -1,5 +1,8 @@
 //! Commands for a node or the cluster.
 
+use scatterhoard_pending::json_values::SelectedRow;
+use scatterhoard_pending::{BatchNumber, BucketName, Row};
+
 use crate::{
     ClusterCommand, CommandSpec, Credentials, DiskWait, ExportCommand, FunctionCommand, Glob,
     SaveCommand, ScriptCommand, Shutdown,
@@ -46,6 +49,8 @@ pub enum ServerCommand<'a> {
     Shutdown(Shutdown),
     /// `WAITAOF` with a number above 0: how many leaders and followers have the earlier writes on disk.
     WaitForDisks(DiskWait),
+    /// `HOARD.WRITTEN` and `HOARD.ROW`
+    Queue(Box<QueueCommand<'a>>),
     /// `SYNC`, `REPLCONF` and `HOARD.EXPORT`
     Export(ExportCommand),
     /// `MODULE LIST`: an empty array.
@@ -230,4 +235,21 @@ pub enum MemoryCommand {
     Purge,
     /// `MEMORY MALLOC-STATS`
     MallocStats,
+}
+
+/// A read of a queue of pending writes.
+#[derive(Clone, Debug, PartialEq)]
+#[expect(missing_docs, reason = "each field is named after its command argument")]
+pub enum QueueCommand<'a> {
+    /// `HOARD.WRITTEN`: the number of dead letters. A timeout of 0 has no limit.
+    Wait { queue: &'a str, timeout_ms: u64 },
+    /// `HOARD.ROW` without a receipt: this name.
+    Bucket(BucketName<'a>),
+    /// `HOARD.ROW`: the selected row with its pending operations.
+    Row {
+        bucket: BucketName<'a>,
+        row: Row<'static>,
+        written: BatchNumber,
+        selected: SelectedRow<'a>,
+    },
 }

@@ -46,8 +46,8 @@ use crate::{
     parse::{
         acl, bitmaps, client, cluster, command, compare, config, connection, debug, dump, filters,
         generic, geo, hash_expiry, hashes, hoard, hyperloglog, latency, lists, memory, migrate,
-        module, object, persistence, pubsub, queues, restore, scripting, server, sets, slowlog,
-        sort, sorted_ranges, sorted_sets, stream_groups, streams, strings, transactions,
+        module, object, persistence, pubsub, queues, restore, rows, scripting, server, sets,
+        slowlog, sort, sorted_ranges, sorted_sets, stream_groups, streams, strings, transactions,
     },
 };
 
@@ -151,6 +151,7 @@ const GROUPS: &[&[CommandSpec]] = &[
     hoard::COMMANDS,
     restore::COMMANDS,
     queues::COMMANDS,
+    rows::COMMANDS,
     filters::COMMANDS,
 ];
 

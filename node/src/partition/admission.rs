@@ -205,6 +205,14 @@ impl Partition {
                     false => Write::UpdatePending { bucket, request, bytes_max },
                 }
             }
+            Write::Enqueue { bytes_max: usual, ref bucket, write: ref single } => {
+                match self.memory.pending_bucket_bytes_max() {
+                    bytes_max if bytes_max == usual => return Cow::Borrowed(write),
+                    bytes_max => {
+                        Write::Enqueue { bytes_max, bucket: bucket.clone(), write: single.clone() }
+                    }
+                }
+            }
             _ if let Some(checked) = write.with_checked_bounds()
                 && self.allows(Feature::CheckedLexBounds) =>
             {

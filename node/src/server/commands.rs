@@ -25,6 +25,7 @@ mod monitor;
 mod other_clients;
 pub(crate) mod persistence;
 pub(super) mod pubsub;
+pub(crate) mod rows;
 pub(crate) mod scripts;
 mod server;
 mod shutdown;

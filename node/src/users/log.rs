@@ -72,7 +72,7 @@ impl DenialLog {
         let kind = Kind {
             reason,
             context: denied.context,
-            object: cut(object.unwrap_or(b"AUTH")),
+            object: cut(object.as_deref().unwrap_or(b"AUTH")),
             user: cut(denied.user),
         };
         let (mut state, updated_ms) = (self.0.lock(), now.millis());

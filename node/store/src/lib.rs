@@ -60,7 +60,7 @@ pub use operation::op::{
     SetCondition, SetReply, Step, TAGS_COUNT_MAX, TtlForm,
 };
 pub use operation::packed::{ListShape, PackedList};
-pub use operation::pending::PENDING_BUCKET_BYTES_MAX;
+pub use operation::pending::{BucketQuery, PENDING_BUCKET_BYTES_MAX};
 pub use operation::read::Read;
 pub use operation::reply::{OpError, Reply, reply_bytes};
 pub use operation::restore::{KeyAttributes, RestoredValue};

@@ -16,6 +16,7 @@ mod pipelines;
 mod plan;
 mod removals;
 mod replica_changes;
+mod rows;
 mod schedule;
 mod settings;
 mod sharding;
@@ -148,6 +149,7 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     }
     let pipelines = workloads.has_keys.then(|| run.start_pipelines(seed, &mut running));
     let transactions = workloads.has_transactions.then(|| run.start_transactions(&mut running));
+    let rows = workloads.has_rows.then(|| run.start_row_clients(seed));
     if run.plan.starts_with_one {
         run.isolate_bootstrap_node();
     }
@@ -171,6 +173,7 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     if run.shared.oom_count.get() > 0 {
         run.cluster.count("runs with writes refused by the memory limit");
     }
+    rows.iter().flatten().for_each(|client| run.finish_row_client(client));
     run.check_outage_clients();
     if run.plan.has_sharding {
         run.finish_sharding();

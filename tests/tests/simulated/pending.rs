@@ -6,6 +6,7 @@ use scatterhoard_pending::{
     Change, ColumnChange, Identifier, Operation, ProducerId, Reply, Request, Row, WorkerId,
 };
 use scatterhoard_resp::Value;
+use scatterhoard_ring::ClusterVersion;
 use scatterhoard_store::Policy;
 use scatterhoard_tests::sim::{Cluster, Connection, Port};
 
@@ -191,4 +192,92 @@ fn a_malformed_request_is_an_error_without_an_effect() {
     let reply = cluster.send_command(&connection, "HOARD.PENDING likes x");
     assert!(reply.starts_with("-ERR invalid bucket"), "{reply}");
     assert_eq!(cluster.send_command(&connection, "HOARD.QUEUES"), "[]");
+}
+
+const POST: &str = r#"likes posts {"id":17}"#;
+
+#[test]
+fn a_write_with_an_id_counts_once_on_all_ports_and_through_a_failover() {
+    let mut cluster = Cluster::builder(3).partitions(2).build(710);
+    let bucket = cluster.send_once(1, &format!("HOARD.ROW {POST}"));
+    let like = |number| format!("HOARD.WRITE {POST} ID me {number} ADD likes 1");
+    let load = format!(r#"HOARD.ROW {POST} 0 {{"likes":10}}"#);
+    for node in 1..=3 {
+        for port in [Port::Cluster, Port::AnyKey] {
+            let connection = cluster.open_connection(node, port);
+            let replies = cluster.send_command(&connection, &format!("{}\n{load}", like(node)));
+            assert_eq!(replies, format!("OK\n{{\"likes\":1{node}}}"));
+        }
+    }
+    let leader = cluster.leader_of(&bucket);
+    let others: Vec<_> = (1..=3).filter(|&node| node != leader).collect();
+    let connections = [0, 1].map(|at| cluster.open_connection(others[at], Port::Cluster));
+    cluster.kill(leader);
+    cluster.wait_until("both have repeated the reply", |cluster| {
+        let tasks = connections.each_ref().map(|it| cluster.spawn_command(it, &like(3)));
+        let replies = tasks.map(|it| cluster.wait_task(&it));
+        assert!(!replies.concat().contains("MOVED"), "{replies:?}");
+        replies == ["OK"; 2]
+    });
+    assert!(cluster.send_once(others[0], &like(2)).starts_with("-INDOUBT"));
+    assert_eq!(write_batch(&mut cluster, &others, &bucket), 3);
+    assert!(cluster.send_once(others[0], &load).starts_with("-OUTDATED"));
+}
+
+#[test]
+fn a_wait_ends_with_the_earlier_writes_and_counts_dead_letters() {
+    let mut cluster = Cluster::builder(3).partitions(2).build(711);
+    let bucket = cluster.send_once(1, &format!("HOARD.ROW {POST}"));
+    let like = format!("HOARD.WRITE {POST} ADD likes 1");
+    assert_eq!(cluster.send_once(1, &format!("HOARD.WRITTEN likes 1000\n{like}")), "0\nOK");
+    let take = Request::Take {
+        worker: WorkerId(1),
+        lease_ms: 60_000,
+        rows_max: 9,
+        bytes_max: 999,
+        error: "locked",
+    };
+    let Reply::Batch(batch) = request(&mut cluster, &[1], &bucket, &take) else {
+        panic!("no batch")
+    };
+    let late = cluster.send_once(2, "HOARD.WRITTEN likes 500");
+    assert_eq!(late, "-TIMEOUT the queue is not written yet; last error: locked");
+
+    let waits = [1, 2, 3].map(|node| {
+        let connection = cluster.open_connection(node, Port::Cluster);
+        cluster.spawn_command(&connection, "HOARD.WRITTEN likes 0")
+    });
+    cluster.wait(SECOND);
+    assert_eq!(cluster.send_once(1, &like), "OK");
+    let row = batch.rows[0].row.clone();
+    request(
+        &mut cluster,
+        &[1],
+        &bucket,
+        &Request::Reject { token: batch.token, number: batch.number, row, error: "no" },
+    );
+    assert_eq!(waits.map(|it| cluster.wait_task(&it)), ["1"; 3]);
+}
+
+#[test]
+fn commands_for_rows_are_refused_in_transactions_in_scripts_and_before_version_5() {
+    let commands = [
+        format!("HOARD.WRITE {POST} DELETE"),
+        format!("HOARD.ROW {POST}"),
+        "HOARD.WRITTEN likes 9".to_owned(),
+    ];
+    let mut cluster = Cluster::builder(1).build(712);
+    for command in &commands {
+        let replies = cluster.send_once(1, &format!("MULTI\n{command}\nEXEC"));
+        assert!(replies.contains("inside a transaction\n-EXECABORT"), "{replies}");
+        let reply =
+            cluster.send_once(1, &format!("EVAL return(redis.call(unpack(ARGV))) 0 {command}"));
+        assert!(reply.contains("not allowed"), "{reply}");
+    }
+    assert_eq!(cluster.send_once(1, "HOARD.QUEUES"), "[]");
+    drop(cluster);
+    let mut cluster = Cluster::builder(2).version_max(ClusterVersion::new(4)).build(713);
+    for (node, command) in commands.iter().flat_map(|it| [(1, it), (2, it)]) {
+        assert!(cluster.send_once(node, command).starts_with("-UPGRADE"), "{command}");
+    }
 }

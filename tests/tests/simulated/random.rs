@@ -79,6 +79,7 @@ const PLANNED: &[&str] = &[
     "partitions=0",
     "databases that were sharded",
     "near hits",
+    "counters with pending writes",
     "leaves with 1 copies",
     "leaves with 2 copies",
     "clusters that grew from one node",

@@ -1,8 +1,10 @@
 //! The permissions that a request needs beside that for its command, and the denial if one is missing.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use scatterhoard_pending::{BucketName, BucketNumber};
 use scatterhoard_resp::Args;
 use scatterhoard_store::{MultiKeyWrite, SortBy, UnixMillis, Write};
 
@@ -11,8 +13,8 @@ use crate::error::{ECHO_CHARS_MAX, printable};
 use crate::named_keys::keys_by_spec;
 use crate::optional_keys::{Access, optional_key_specs};
 use crate::{
-    ClientCommand, Command, CommandError, CommandSpec, SessionCommand, commands,
-    keys_in_transaction,
+    ClientCommand, Command, CommandError, CommandSpec, QueueCommand, ServerCommand, SessionCommand,
+    commands, keys_in_transaction,
 };
 
 /// Bits of the access to a key. Without any, as for `EXISTS`, either permission is enough.
@@ -31,6 +33,8 @@ static KEY_SPECS: LazyLock<BTreeMap<usize, Vec<KeySpec>>> = LazyLock::new(|| {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Need<'a> {
     Key(&'a [u8], Rights),
+    /// Its name counts as a key.
+    Bucket(BucketName<'a>, Rights),
     /// The request reaches keys that it does not name.
     AllKeys(Rights),
     /// This option of `SORT` reads keys that it does not name.
@@ -66,8 +70,11 @@ pub enum Reason {
 impl<'a> Denial<'a> {
     /// The kind and the name of the first thing that is not allowed.
     #[must_use]
-    pub fn object(&self) -> (Reason, &'a [u8]) {
-        match self.need {
+    pub fn object(&self) -> (Reason, Cow<'a, [u8]>) {
+        let (reason, name): (_, &[u8]) = match self.need {
+            Some(Need::Bucket(name, _)) => {
+                return (Reason::Key, name.to_string().into_bytes().into());
+            }
             None | Some(Need::Everything | Need::TooMuchWork) => {
                 (Reason::Command, self.command.as_bytes())
             }
@@ -75,14 +82,15 @@ impl<'a> Denial<'a> {
             Some(Need::Key(key, _)) => (Reason::Key, key),
             Some(Need::AllKeys(_) | Need::SortPattern(_)) => (Reason::Key, b"*"),
             Some(Need::Channel(name) | Need::ChannelPattern(name)) => (Reason::Channel, name),
-        }
+        };
+        (reason, name.into())
     }
 
     /// The reply to `ACL DRYRUN`, which names the object.
     #[must_use]
     pub fn explanation(&self, user: &[u8]) -> String {
         let (reason, object) = self.object();
-        let [user, object] = [user, object].map(|name| printable(name, ECHO_CHARS_MAX));
+        let [user, object] = [user, &object].map(|name| printable(name, ECHO_CHARS_MAX));
         match reason {
             Reason::Command if object.starts_with('@') => {
                 format!("User {user} needs the category {object} for this request")
@@ -114,7 +122,7 @@ impl<'a> Denial<'a> {
             None | Some(Need::Everything) => format!("{start} {}", self.explanation(user)),
             Some(Need::Flush(_)) => format!("{start} {}, which an empty prefix needs", self.explanation(user)),
             Some(Need::TooMuchWork) => "ERR too many or too long names to compare with the patterns of this user; split the request".to_owned(),
-            Some(Need::Key(..)) => format!("{start} No permissions to access a key"),
+            Some(Need::Key(..) | Need::Bucket(..)) => format!("{start} No permissions to access a key"),
             Some(Need::AllKeys(_)) => format!(
                 "{start} No permissions to access all keys, which this '{}' command needs",
                 self.command
@@ -148,6 +156,9 @@ pub(super) fn needs_of<'a>(spec: &'static CommandSpec, args: Args<'a>) -> Vec<Ne
         "hoard.get" | "hoard.pending" if args.len() > 2 => {
             rest.take(1).map(|key| Need::Key(key, READ | WRITE)).collect()
         }
+        "hoard.write" | "hoard.written" | "hoard.row" => {
+            bucket_needs(spec, args).unwrap_or_default()
+        }
         "client|tracking" => {
             match spec.parse(args, UnixMillis::default()) {
                 Ok(Command::Session(SessionCommand::Client(ClientCommand::TrackingOn(
@@ -160,6 +171,24 @@ pub(super) fn needs_of<'a>(spec: &'static CommandSpec, args: Args<'a>) -> Vec<Ne
             .get(&address(spec))
             .map(|positions| key_needs(spec, positions, args))
             .unwrap_or_default(),
+    }
+}
+
+/// `None`: the request is invalid.
+fn bucket_needs<'a>(spec: &'static CommandSpec, args: Args<'a>) -> Option<Vec<Need<'a>>> {
+    let queue = str::from_utf8(args.get(1)?).ok()?;
+    let need = |number, rights| Some(Need::Bucket(BucketName::new(queue, number).ok()?, rights));
+    match spec.parse(args, UnixMillis::default()).ok()? {
+        Command::Write(write) => {
+            Some(vec![need(BucketName::parse(write.bucket()?).ok()?.number(), WRITE)?])
+        }
+        Command::Server(ServerCommand::Queue(command)) => match *command {
+            QueueCommand::Wait { .. } => BucketNumber::all().map(|it| need(it, READ)).collect(),
+            QueueCommand::Bucket(bucket) | QueueCommand::Row { bucket, .. } => {
+                Some(vec![Need::Bucket(bucket, READ)])
+            }
+        },
+        _ => None,
     }
 }
 

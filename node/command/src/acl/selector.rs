@@ -77,6 +77,7 @@ impl Selector {
             |rights| self.keys.iter().filter(move |it| it.1 & rights == rights).map(|it| &it.0);
         match need {
             Need::Key(key, rights) => patterns(rights).any(|it| Glob::new(it).matches(key)),
+            Need::Bucket(name, rights) => self.has(Need::Key(name.to_string().as_bytes(), rights)),
             Need::AllKeys(rights) => patterns(rights).any(|it| it == b"*"),
             Need::TooMuchWork => false,
             Need::Flush(command) => {

@@ -97,6 +97,22 @@ fn no_request_reaches_other_keys_indirectly() {
 }
 
 #[test]
+fn commands_for_rows_need_their_buckets() {
+    let bucket = scatterhoard_pending::Row::new("t", [("id", 1)]).unwrap().bucket().number();
+    let denied = |queue| format!("{queue}:{bucket}");
+    for (request, expected) in [
+        (r#"HOARD.WRITE w t {"id":1} DELETE"#, "ok"),
+        (r#"HOARD.WRITE r t {"id":1} DELETE"#, &denied("r")),
+        (r#"HOARD.ROW r t {"id":1} 0 null"#, "ok"),
+        (r#"HOARD.ROW w t {"id":1} 0 null"#, &denied("w")),
+        ("HOARD.WRITTEN r 1", "ok"),
+        ("HOARD.WRITTEN p 1", "p:10"),
+    ] {
+        assert_eq!(verdict("+@all %W~w:* %R~r:* ~p:? ~t", request), expected, "{request}");
+    }
+}
+
+#[test]
 fn the_default_user_has_requirepass_until_a_rule_removes_it() {
     let [old, new] = [b"old", b"new"].map(|it| PasswordHash::of(it));
     let accepted = |rules, requirepass| {

@@ -1,7 +1,7 @@
 //! `HOARD.PENDING…` and `HOARD.QUEUES`: queues of pending writes to a database.
 
 use scatterhoard_pending::{BucketName, Query};
-use scatterhoard_store::{PENDING_BUCKET_BYTES_MAX, Read, Write};
+use scatterhoard_store::{BucketQuery, PENDING_BUCKET_BYTES_MAX, Read, Write};
 
 use super::{Parsed, Request, keyspace, read, table, write};
 use crate::{CommandError, KeyspaceCommand};
@@ -34,7 +34,12 @@ fn pending(request: Request<'_>) -> Parsed<'_> {
 
 fn pending_read(request: Request<'_>) -> Parsed<'_> {
     let bucket = bucket_name(request.word(1))?;
-    let query = Query::decode(request.word(2)).map_err(|_| CommandError::PendingRequest)?;
+    let query = match request.word(2) {
+        b"NEWEST" => BucketQuery::Newest,
+        encoded => {
+            BucketQuery::Encoded(Query::decode(encoded).map_err(|_| CommandError::PendingRequest)?)
+        }
+    };
     read(Read::Pending { bucket, query })
 }
 

@@ -14,6 +14,7 @@ mod long_commands;
 mod queues;
 mod refusals;
 mod replies;
+mod rows;
 mod sort;
 mod split;
 mod streams;

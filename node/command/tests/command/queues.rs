@@ -7,7 +7,7 @@ use scatterhoard_command::{
 use scatterhoard_pending::{Query, Request};
 use scatterhoard_resp::Args;
 use scatterhoard_ring::Slot;
-use scatterhoard_store::{PENDING_BUCKET_BYTES_MAX, Read, UnixMillis, Write};
+use scatterhoard_store::{BucketQuery, PENDING_BUCKET_BYTES_MAX, Read, UnixMillis, Write};
 
 const BUCKET: &[u8] = b"likes:17";
 
@@ -36,7 +36,7 @@ fn a_request_belongs_to_the_slot_of_its_bucket_but_has_no_key() {
 
     let mut query = Vec::new();
     Query::Statistics.encode(&mut query);
-    let read = Read::Pending { bucket: BUCKET, query: Query::Statistics };
+    let read = Read::Pending { bucket: BUCKET, query: BucketQuery::Encoded(Query::Statistics) };
     let words = [b"HOARD.PENDING.READ", BUCKET, &query];
     let parsed = parse(Args::from(&words), UnixMillis::new(1));
     assert_eq!(parsed, Ok(Command::Read(read.clone())));

@@ -83,6 +83,7 @@ fn lines_of(entries: &[Value], lines: &mut BTreeMap<String, String>) {
 }
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one line per command")]
 fn entries_are_those_of_redis() {
     let mut lines = BTreeMap::new();
     lines_of(items(&answer(&CommandQuery::All, Protocol::Resp2)), &mut lines);
@@ -134,11 +135,14 @@ fn entries_are_those_of_redis() {
             "hoard.release",
             "hoard.restore",
             "hoard.route",
+            "hoard.row",
             "hoard.set",
             "hoard.tag",
             "hoard.topkeys",
             "hoard.wait",
             "hoard.watch",
+            "hoard.write",
+            "hoard.written",
             "msetex",
             "script|show",
             // They have the category `@blocking` of Redis 8.8 without its flag, and scripts may call them.

@@ -75,6 +75,7 @@ impl ConnectionState {
             }
             ServerCommand::Shutdown(it) => Box::pin(self.shut_down(it, &mut reply)).await,
             ServerCommand::WaitForDisks(wait) => self.poll_disks(wait, &mut reply).await,
+            ServerCommand::Queue(command) => Box::pin(self.serve_queue(*command, out)).await,
             ServerCommand::Export(command) => self.serve_export(command, &mut reply).await,
             ServerCommand::Modules => reply.array(0),
             ServerCommand::Acl(command) => {

@@ -178,6 +178,7 @@ impl Transaction {
             | Command::Server(
                 ServerCommand::Save(SaveCommand::Save)
                 | ServerCommand::Shutdown(_)
+                | ServerCommand::Queue(_)
                 | ServerCommand::Export(
                     ExportCommand::Sync
                     | ExportCommand::Begin(_)

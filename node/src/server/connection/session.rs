@@ -2,13 +2,13 @@
 
 mod atomic;
 mod blocking;
-mod disk_wait;
 mod input;
 mod output;
 mod recheck;
 mod sync;
 mod transactions;
 mod waits;
+mod write_waits;
 
 use std::ops::Range;
 use std::pin::pin;

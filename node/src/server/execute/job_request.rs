@@ -11,11 +11,12 @@ use scatterhoard_command::{
 };
 use scatterhoard_resp::{Args, Encoder};
 use scatterhoard_ring::Slot;
-use scatterhoard_store::UnixMillis;
+use scatterhoard_store::{UnixMillis, Write};
 
 use super::plain;
 use super::script_user::ScriptUser;
 use crate::clock::WallClock as _;
+use crate::origin::Origin;
 use crate::server::buffer::BudgetShare;
 use crate::server::context::ServerContext;
 use crate::server::errors::ErrorReply;
@@ -44,6 +45,16 @@ impl<'r> Request<'r> {
         match self {
             Self::Command(_, command) => Effect::of(command),
             Self::Atomic(atomic) => atomic.effect(),
+        }
+    }
+
+    /// The origin that decides between forwarding and redirection. A client cannot compute the slot of a row.
+    pub(crate) fn routed_as(self, origin: Origin) -> Origin {
+        match (self, origin) {
+            (Self::Command(_, Command::Write(Write::Enqueue { .. })), Origin::Cluster) => {
+                Origin::AnyKey
+            }
+            _ => origin,
         }
     }
 }

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use scatterhoard_command::Command;
 use scatterhoard_resp::Protocol;
 use scatterhoard_ring::{NodeId, PartitionId};
+use scatterhoard_store::Write;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -52,7 +53,7 @@ struct OpenRequest {
 /// Returns true if a command cannot delay those of other clients.
 pub(crate) fn is_short(command: &Command<'_>) -> bool {
     match command {
-        Command::Read(_) => true,
+        Command::Read(_) | Command::Write(Write::Enqueue { .. }) => true,
         Command::Write(write) => {
             weight(write) == 0
                 && !write.depends_on_size()

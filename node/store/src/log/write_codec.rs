@@ -3,6 +3,8 @@
 //! Rejected: serde, which encodes borrowed bytes one by one, and the derive macros of bincode, which allocate
 //! what a corrupt count announces.
 
+use std::borrow::Cow;
+
 use crate::log::codec::{FieldReader, put_bytes, put_count};
 use crate::{CorruptEntry, LeaseToken, LongDouble, UnixMillis};
 
@@ -175,6 +177,16 @@ fields! { 'a, this, out, fields;
     LongDouble => out.extend(this.to_bytes()), LongDouble::from_bytes(fields.fixed()?).ok_or(NOT_A_NUMBER);
     UnixMillis => this.millis().encode(out), u64::decode(fields).map(UnixMillis::new);
     LeaseToken => this.0.encode(out), u64::decode(fields).map(LeaseToken);
+}
+
+impl<'a> Field<'a> for Cow<'a, [u8]> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        put_bytes(out, self);
+    }
+
+    fn decode(fields: &mut FieldReader<'a>) -> Result<Self, CorruptEntry> {
+        fields.bytes().map(Cow::Borrowed)
+    }
 }
 
 impl<'a, T: Field<'a>> Field<'a> for Option<T> {

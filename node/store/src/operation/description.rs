@@ -187,7 +187,7 @@ impl<'a> Write<'a> {
     /// The bucket of a queue that the write changes instead of keys.
     #[must_use]
     #[inline]
-    pub fn bucket(&self) -> Option<&'a [u8]> {
+    pub fn bucket(&self) -> Option<&[u8]> {
         self.describe().keys.bucket()
     }
 
@@ -211,6 +211,9 @@ impl<'a> Write<'a> {
         match self.describe().version {
             Version::First => None,
             Version::Needs(feature) => Some(feature),
+            Version::OfRequest(request) if RequestV2::needs_version_5(request) => {
+                Some(Feature::RowWrites)
+            }
             Version::OfRequest(request) => {
                 RequestV2::needs_version_2(request).then_some(Feature::PendingRequestV2)
             }
@@ -286,7 +289,7 @@ impl<'a> Read<'a> {
     /// The bucket of a queue that is read instead of keys.
     #[must_use]
     #[inline]
-    pub fn bucket(&self) -> Option<&'a [u8]> {
+    pub fn bucket(&self) -> Option<&[u8]> {
         self.describe().keys.bucket()
     }
 

@@ -13,7 +13,7 @@ pub(crate) enum Operands<'r, 'a, Op> {
     /// One key with its load lease, which scripts and transactions do not see.
     Leased(&'a [u8]),
     /// No key, but a bucket of a queue. Its name selects the slot. Scripts and transactions do not see it.
-    Bucket(&'a [u8]),
+    Bucket(&'r [u8]),
     /// Keys that are processed together.
     All(&'r [&'a [u8]]),
     /// Keys with values, of which all or none are set.
@@ -53,7 +53,7 @@ impl<'r, 'a, Op> Operands<'r, 'a, Op> {
     }
 
     #[inline(always)]
-    pub(crate) fn bucket(self) -> Option<&'a [u8]> {
+    pub(crate) fn bucket(self) -> Option<&'r [u8]> {
         if let Self::Bucket(bucket) = self { Some(bucket) } else { None }
     }
 

@@ -7,7 +7,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use scatterhoard_pending::{
-    Bucket, Context, LetterBudget, PRODUCER_IDLE_MS, Query, Refusal, Request, RequestV2,
+    Bucket, Context, LetterBudget, Outcome, PRODUCER_IDLE_MS, Query, Refusal, Request, RequestV2,
+    SENDERS_MAX, SenderRefusal, SingleWrite,
 };
 
 use crate::log::codec::{FieldReader, put_bytes, put_count};
@@ -29,6 +30,15 @@ const STORED_BUCKET_BYTES: usize = 208;
 /// A bucket without content is removed when it was not used for this time. No read from a database takes that
 /// long, so nobody compares its result with the last confirmed batch any more.
 const BUCKET_IDLE_MS: u64 = PRODUCER_IDLE_MS;
+
+/// A read of a bucket.
+#[derive(Clone, Debug, PartialEq)]
+pub enum BucketQuery<'a> {
+    /// Returns the encoded answer.
+    Encoded(Query<'a>),
+    /// Returns [`Bucket::newest_ms`], or 0.
+    Newest,
+}
 
 /// The buckets of one slot.
 ///
@@ -53,6 +63,11 @@ impl StoredBucket {
     fn is_idle(&self, now: UnixMillis) -> bool {
         let unused_ms = now.millis().saturating_sub(self.used_ms);
         unused_ms >= BUCKET_IDLE_MS && self.bucket.is_idle(now.millis())
+    }
+
+    /// The memory that counts for the limit of the slot.
+    fn limited_bytes(&self) -> usize {
+        self.bytes - self.bucket.senders_bytes()
     }
 
     fn measure(&self, name: &[u8]) -> usize {
@@ -98,28 +113,31 @@ impl PendingBuckets {
     }
 
     /// Applies a request. `context` has the limit of the bucket, which is reduced if others use the slot's memory.
-    fn apply(
+    /// `None`: there is no memory for a new bucket, or for a registration.
+    fn apply<T>(
         &mut self,
         name: &[u8],
-        request: RequestV2<'_>,
+        is_registration: bool,
         context: Context,
-        budget: LetterBudget,
-    ) -> scatterhoard_pending::Reply {
+        request: impl FnOnce(&mut Bucket, &Context) -> T,
+    ) -> Option<T> {
         // First, so that the available memory depends on the log only, not on when active expiry ran.
         self.remove_idle(UnixMillis::new(context.now_ms));
         let is_new = !self.buckets.contains_key(name);
-        let is_full = self.bytes >= context.bytes_max * FULL_BUCKETS_MAX;
-        if is_full && (is_new || request == RequestV2::V1(Request::Register)) {
-            return scatterhoard_pending::Reply::Refused(Refusal::TooManyProducers);
+        let limited_bytes: usize = self.buckets.values().map(StoredBucket::limited_bytes).sum();
+        let is_full = limited_bytes >= context.bytes_max * FULL_BUCKETS_MAX;
+        if is_full && (is_new || is_registration) {
+            return None;
         }
         if is_new {
             self.buckets.insert(name.into(), StoredBucket::default());
         }
         let stored = self.buckets.get_mut(name).expect("inserted above");
         let others_bytes = self.bytes - stored.bytes;
-        let bytes_left = (context.bytes_max * FULL_BUCKETS_MAX).saturating_sub(others_bytes);
+        let bytes_left = (context.bytes_max * FULL_BUCKETS_MAX)
+            .saturating_sub(limited_bytes - stored.limited_bytes());
         let context = Context { bytes_max: context.bytes_max.min(bytes_left), ..context };
-        let reply = stored.bucket.apply_with(request, &context, budget);
+        let reply = Some(request(&mut stored.bucket, &context));
         if is_new && stored.bucket.is_idle(context.now_ms) {
             self.buckets.remove(name);
             return reply;
@@ -161,21 +179,24 @@ impl PendingBuckets {
     }
 }
 
-/// The encoded answer of a bucket. An absent one is empty.
+/// The answer of a bucket. An absent one is empty.
 pub(crate) fn answer(
     buckets: Option<&PendingBuckets>,
     name: &[u8],
-    query: &Query<'_>,
+    query: &BucketQuery<'_>,
     now: UnixMillis,
-) -> Vec<u8> {
+) -> Reply<'static> {
     let stored = buckets.and_then(|it| it.buckets.get(name)).filter(|stored| !stored.is_idle(now));
-    let answer = match stored {
-        Some(stored) => stored.bucket.read(query),
-        None => Bucket::default().read(query),
-    };
-    let mut out = Vec::new();
-    answer.encode(&mut out);
-    out
+    let absent = Bucket::default();
+    let bucket = stored.map_or(&absent, |it| &it.bucket);
+    match query {
+        BucketQuery::Encoded(query) => {
+            let mut out = Vec::new();
+            bucket.read(query).encode(&mut out);
+            Reply::Bulk(Cow::Owned(out))
+        }
+        BucketQuery::Newest => Reply::Int(bucket.newest_ms().unwrap_or(0).cast_signed()),
+    }
 }
 
 impl Writer<'_> {
@@ -188,12 +209,56 @@ impl Writer<'_> {
     ) -> Result<Reply<'static>, CorruptEntry> {
         let request =
             RequestV2::decode(request).map_err(|_| CorruptEntry("invalid request to a queue"))?;
-        let (now_ms, version) = (self.stamp.millis(), self.version);
-        let context = Context { now_ms, version, bytes_max: bytes_max as usize };
+        let context = self.bucket_context(bytes_max);
+        let is_registration = request == RequestV2::V1(Request::Register);
+        let apply = |it: &mut Bucket, context: &Context| it.apply_with(request, context, budget);
         let reply =
-            self.table.update_pending(|pending| pending.apply(bucket, request, context, budget));
+            self.table.update_pending(|it| it.apply(bucket, is_registration, context, apply));
         let mut out = Vec::new();
-        reply.encode(&mut out);
+        reply
+            .unwrap_or(scatterhoard_pending::Reply::Refused(Refusal::TooManyProducers))
+            .encode(&mut out);
         Ok(Reply::Bulk(Cow::Owned(out)))
+    }
+
+    /// With an id, `FULL`, `OVERFLOW` and `INVALID` are recorded outcomes: no delayed attempt can have an effect after them.
+    pub(crate) fn enqueue(
+        &mut self,
+        bucket: &[u8],
+        write: &[u8],
+        bytes_max: u32,
+    ) -> Result<Reply<'static>, CorruptEntry> {
+        let write =
+            SingleWrite::decode(write).map_err(|_| CorruptEntry("invalid write to a queue"))?;
+        let context = self.bucket_context(bytes_max);
+        let without_bucket = write.id.map_or(Ok(Outcome::Full), |_| Err(SenderRefusal::NoMemory));
+        let apply = |it: &mut Bucket, context: &Context| it.write_single(write, context);
+        let outcome = self.table.update_pending(|it| it.apply(bucket, false, context, apply));
+        let error = match outcome.unwrap_or(without_bucket) {
+            Ok(Outcome::Accepted) => return Ok(Reply::Ok),
+            Err(SenderRefusal::NoMemory) => {
+                "OOM the queues are full (pending-max); is a worker running?"
+            }
+            Ok(Outcome::Full) => "FULL the queue is full; is a worker running? See hoard queues",
+            Ok(Outcome::Overflow) => {
+                "OVERFLOW the pending changes of the counter would be out of range"
+            }
+            Ok(Outcome::Invalid) => "INVALID the column has pending operations of another kind",
+            Err(SenderRefusal::Overtaken(last)) => {
+                &format!("INDOUBT the sender has reached number {last}, so this outcome is unknown")
+            }
+            Err(SenderRefusal::TooMany) => &format!(
+                "TOOMANY the bucket is full: {SENDERS_MAX} senders within a minute; reuse their names"
+            ),
+        };
+        Ok(Reply::ErrorText(error.to_owned()))
+    }
+
+    fn bucket_context(&self, bytes_max: u32) -> Context {
+        Context {
+            now_ms: self.stamp.millis(),
+            version: self.version,
+            bytes_max: bytes_max as usize,
+        }
     }
 }

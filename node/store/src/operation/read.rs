@@ -1,15 +1,11 @@
 //! The reads of a store: for each one its declaration, its [description](crate::operation::description), and the function that
 //! executes it. Reads of collections have these in the modules of their types.
 
-use std::borrow::Cow;
-
-use scatterhoard_pending::Query;
-
 use crate::collection::replies::integer;
 use crate::offload::work::ReadCost;
 use crate::operation::description::ReadDescription;
 use crate::operation::keys::{Division, Operands};
-use crate::operation::pending;
+use crate::operation::pending::{self, BucketQuery};
 use crate::table::reader::Reader;
 use crate::types::bitmap;
 use crate::types::string::conditional::digest_reply;
@@ -79,8 +75,8 @@ pub enum Read<'a> {
     FilterCount { key: &'a [u8] },
     /// `BF.INFO`: all fields, or one.
     FilterInfo { key: &'a [u8], field: Option<FilterField> },
-    /// `HOARD.PENDING.READ`: the encoded answer of a bucket of a queue.
-    Pending { bucket: &'a [u8], query: Query<'a> },
+    /// `HOARD.PENDING.READ`: the answer of a bucket of a queue.
+    Pending { bucket: &'a [u8], query: BucketQuery<'a> },
 }
 
 impl<'a> Read<'a> {
@@ -171,12 +167,9 @@ impl<'s> Reader<'s> {
             Read::FilterContains { key, items, arity } => self.filter_contains(key, items, *arity),
             Read::FilterCount { key } => self.filter_count(key),
             Read::FilterInfo { key, field } => self.filter_info(key, *field),
-            Read::Pending { bucket, query } => Reply::Bulk(Cow::Owned(pending::answer(
-                self.table(bucket).pending(),
-                bucket,
-                query,
-                self.now,
-            ))),
+            Read::Pending { bucket, query } => {
+                pending::answer(self.table(bucket).pending(), bucket, query, self.now)
+            }
         }
     }
 }

@@ -1,6 +1,8 @@
 //! The writes of a store: for each one its declaration with its encoding, its [description](crate::operation::description), and
 //! the function that executes it. Writes to collections have these in the modules of their types.
 
+use std::borrow::Cow;
+
 use scatterhoard_pending::LetterBudget;
 use scatterhoard_ring::Feature;
 
@@ -119,6 +121,8 @@ logged_steps! {
         UpdatePending { bytes_max: u32, bucket: &'a [u8], request: &'a [u8] } = 26 in Short,
         /// As `UpdatePending`, with [`LetterBudget::Separate`]. Leaders log this one from cluster version 5 on.
         UpdatePendingV5 { bytes_max: u32, bucket: &'a [u8], request: &'a [u8] } = 48 in Short,
+        /// `HOARD.WRITE`: as `UpdatePendingV5`, with an encoded [`scatterhoard_pending::SingleWrite`]. Returns `Ok`.
+        Enqueue { bytes_max: u32, bucket: Cow<'a, [u8]>, write: Cow<'a, [u8]> } = 49 in Short,
 
         /// A step of `MOVE`. Changes no key, and returns `Ok`.
         RecordMove { key: &'a [u8], record: MoveRecord } = 45 in Short,
@@ -293,6 +297,10 @@ impl<'a> Write<'a> {
                 keys: Bucket(bucket), value: Ignored, memory: NotNeeded,
                 changed: Never, events: Nothing, cost: Short, version: Needs(Feature::LetterBudget),
             },
+            Self::Enqueue { bucket, .. } => write_description! {
+                keys: Bucket(bucket), value: Ignored, memory: NotNeeded,
+                changed: Never, events: Nothing, cost: Short, version: Needs(Feature::RowWrites),
+            },
             Self::RecordMove { key, .. } => write_description! {
                 keys: Bucket(key), value: Ignored, memory: NotNeeded,
                 changed: Never, events: Nothing, cost: Short, version: Needs(Feature::KeyMoves),
@@ -378,6 +386,9 @@ impl Writer<'_> {
             }
             Write::UpdatePendingV5 { bucket, request, bytes_max } => {
                 return self.update_pending(bucket, request, *bytes_max, LetterBudget::Separate);
+            }
+            Write::Enqueue { bucket, write, bytes_max } => {
+                return self.enqueue(bucket, write, *bytes_max);
             }
         };
         Ok(outcome.unwrap_or_else(Reply::Error))

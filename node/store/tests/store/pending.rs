@@ -6,7 +6,8 @@ use scatterhoard_pending::{
 };
 use scatterhoard_ring::SlotRange;
 use scatterhoard_store::{
-    EvictionSlice, PENDING_BUCKET_BYTES_MAX, Policy, Read, Reply, Store, UnixMillis, Write,
+    BucketQuery, EvictionSlice, PENDING_BUCKET_BYTES_MAX, Policy, Read, Reply, Store, UnixMillis,
+    Write,
 };
 
 use crate::partition::{Partition, keys, set, slots_around};
@@ -90,7 +91,7 @@ fn request_within(
 
 /// The pending additions to the row.
 fn likes(partition: &Partition, bucket: &[u8], row: i64) -> i64 {
-    let read = Read::Pending { bucket, query: Query::Row(post(row)) };
+    let read = Read::Pending { bucket, query: BucketQuery::Encoded(Query::Row(post(row))) };
     let Reply::Bulk(answer) = partition.read(bucket, read) else { panic!("not an answer") };
     let Ok(Answer::Row(row)) = Answer::decode(&answer) else { panic!("{answer:?}") };
     match row.newer_changes.as_slice() {

@@ -26,6 +26,8 @@ pub(super) struct Workloads {
     /// Transactions and scripts in several databases, for a strictly serializable history.
     pub(super) has_transactions: bool,
     pub(super) has_moves: bool,
+    /// Pending writes to rows of a database.
+    pub(super) has_rows: bool,
     pub(super) has_deadlines: bool,
     pub(super) has_near_reads: bool,
     pub(super) has_tracking: bool,
@@ -186,6 +188,7 @@ impl Workloads {
             has_keys: settings.draw("keys", &[(true, 15), (false, 1)]),
             has_transactions: settings.one_in("transactions", 5),
             has_moves: settings.one_in("moves", 4),
+            has_rows: settings.one_in("rows", 3),
             has_deadlines: settings.one_in("deadlines", 3),
             has_near_reads: settings.one_in("near-reads", 3),
             has_tracking: settings.one_in("tracking", 2),

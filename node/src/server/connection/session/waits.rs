@@ -3,7 +3,8 @@
 use std::ops::Range;
 
 use scatterhoard_command::{
-    ClientCommand, Command, ExportCommand, LeaseCommand, SaveCommand, ServerCommand, SessionCommand,
+    ClientCommand, Command, ExportCommand, LeaseCommand, QueueCommand, SaveCommand, ServerCommand,
+    SessionCommand,
 };
 use scatterhoard_resp::Args;
 
@@ -69,8 +70,7 @@ impl Session {
     /// As [`Self::serve_alone`], outside of a transaction: the command may use the socket.
     async fn serve_or_wait(&mut self, args: Args<'_>, command: Command<'_>) -> NextAction {
         let wait = match command {
-            Command::Server(ServerCommand::WaitForDisks(wait)) => Some(wait),
-            Command::Server(ServerCommand::Export(ExportCommand::Sync)) => None,
+            Command::Server(wait) if watches_socket(&wait) => wait,
             Command::Session(SessionCommand::Wait { replicas, timeout_ms })
                 if self.exceeds_majority(replicas) =>
             {
@@ -85,8 +85,9 @@ impl Session {
         self.control.publish_command();
         let next = match wait {
             _ if self.put_denial(args) => NextAction::Continue,
-            Some(wait) => Box::pin(self.serve_disk_wait(wait)).await,
-            None => Box::pin(self.serve_sync(args)).await,
+            ServerCommand::WaitForDisks(wait) => Box::pin(self.serve_disk_wait(wait)).await,
+            ServerCommand::Queue(wait) => Box::pin(self.serve_queue_wait(*wait)).await,
+            _ => Box::pin(self.serve_sync(args)).await,
         };
         self.control.count_call_error(args, &self.out);
         next
@@ -99,12 +100,11 @@ pub(super) fn may_block(command: &Command<'_>) -> bool {
         Command::Lease(LeaseCommand::Wait { .. })
         | Command::Session(SessionCommand::Auth(_))
         | Command::Server(
-            ServerCommand::WaitForDisks(_)
-            | ServerCommand::Migrate(_)
+            ServerCommand::Migrate(_)
             | ServerCommand::Shutdown(_)
-            | ServerCommand::Save(SaveCommand::Save)
-            | ServerCommand::Export(ExportCommand::Sync),
+            | ServerCommand::Save(SaveCommand::Save),
         ) => true,
+        Command::Server(command) => watches_socket(command),
         Command::Session(SessionCommand::Hello(hello)) => hello.credentials.is_some(),
         Command::Lease(LeaseCommand::Get { .. })
         | Command::Read(_)
@@ -113,7 +113,14 @@ pub(super) fn may_block(command: &Command<'_>) -> bool {
         | Command::Transaction(_)
         | Command::Database(_)
         | Command::Keyspace(_)
-        | Command::Session(_)
-        | Command::Server(_) => false,
+        | Command::Session(_) => false,
+    }
+}
+
+fn watches_socket(command: &ServerCommand<'_>) -> bool {
+    match command {
+        ServerCommand::WaitForDisks(_) | ServerCommand::Export(ExportCommand::Sync) => true,
+        ServerCommand::Queue(command) => matches!(**command, QueueCommand::Wait { .. }),
+        _ => false,
     }
 }

@@ -66,7 +66,8 @@ impl Batch {
             let kind = self.round.put_reply(&reply);
             return Some(self.push_ready(position, PartKind::Ready, kind));
         }
-        let (leader, lane) = (self.remote_leader(location)?, self.lane(partition));
+        let leader = self.remote_leader(self.round.context.origin, location)?;
+        let lane = self.lane(partition);
         let node = *self.lanes[lane].node.get_or_insert(leader);
         let keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect::<Vec<_>>();
         self.round.writes_bytes += keys.iter().map(Bytes::len).sum::<usize>();

@@ -47,7 +47,8 @@ impl Batch {
             }
             Request::Command(..) | Request::Atomic(_) => {}
         }
-        match (node.or_else(|| self.remote_leader(location)), self.round.context.origin) {
+        let origin = request.routed_as(self.round.context.origin);
+        match (node.or_else(|| self.remote_leader(origin, location)), origin) {
             (Some(node), Origin::AnyKey) => {
                 self.add_remote((partition, node), location.slot, request, position)
             }
@@ -59,8 +60,8 @@ impl Batch {
         }
     }
 
-    pub(super) fn remote_leader(&self, location: DatabaseSlot) -> Option<NodeId> {
-        match self.round.core.route_for(self.round.context.origin, location) {
+    pub(super) fn remote_leader(&self, origin: Origin, location: DatabaseSlot) -> Option<NodeId> {
+        match self.round.core.route_for(origin, location) {
             Route::Remote { node, .. } => Some(node),
             Route::Local(_) | Route::Electing | Route::Down | Route::Absent => None,
         }

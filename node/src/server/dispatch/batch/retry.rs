@@ -18,6 +18,7 @@ use super::uncommitted::denies_effect;
 use super::{Batch, Intake, Part, PartCopy, PartKind, Queued, Role};
 use crate::control::metadata;
 use crate::invalidation::tracking::Requester;
+use crate::origin::Origin;
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::partition::long_work::{off_loop, pause_between_slices};
 use crate::server::buffer::BudgetShare;
@@ -225,8 +226,13 @@ impl Backlog {
         }
         let core = Arc::clone(&self.batch.round.core);
         let mut deadlines = *self.deadlines.get_or_insert_with(|| Deadlines::from_now(&core));
-        let mut search =
-            LeaderSearch::new(&core, self.batch.round.context.origin, deadlines.leader);
+        let origin = match self.batch.round.context.origin {
+            Origin::Cluster => {
+                self.entries[0].with_request(buffer, |it| it.routed_as(Origin::Cluster))
+            }
+            origin => origin,
+        };
+        let mut search = LeaderSearch::new(&core, origin, deadlines.leader);
         while self.entries[0].result.is_none() {
             if Instant::now() >= core.shared.postpone_for_syncs(deadlines.start) {
                 return Err(ErrorReply::ClusterDown);
