@@ -83,9 +83,11 @@ export class Cache<Value = unknown> {
       if (!types.isMap(loaded)) throw new TypeError("the loader of a batch must return a Map from keys to values");
       const values = this.#byName(loaded);
       if (names.some((name) => !values.has(name)) && [...values.keys()].some((name) => !keysByName.has(name))) {
-        this.#levels.log.warnOnce("a loader returned keys that were not requested; missing ones count as not found");
+        // The database may have matched "Ada" with "ada".
+        this.#levels.log.warnOnce("a loader returned keys that were not requested, so the missing ones are not cached");
+        return values;
       }
-      return values;
+      return new Map(names.map((name) => [name, values.get(name)]));
     };
     return this.#readMany(named, (names) => this.#load(names, { loader: loadMany, lifetime, signal: options?.signal }));
   }

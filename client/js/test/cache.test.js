@@ -142,13 +142,17 @@ test("undefined at the end of the arguments is the same as no argument", async (
   }
 });
 
-test("a batch that returns a key in another spelling causes a warning", async () => {
+test("a batch that returns a key in another spelling warns, and does not cache its absence", async () => {
   const cache = open("memory://");
   await cache.getOrLoadMany([1, 2], () => new Map([[1, 1]]));
   await cache.getOrLoadMany([3], () => new Map().set(3, 3).set(4, 4));
   assert.deepEqual(cache.warnings, []);
-  await cache.getOrLoadMany(["Ada"], () => new Map([["ada", 1]]));
+  const load = () => cache.getOrLoadMany(["Ada", "bob"], () => new Map().set("ada", 1).set("bob", 2));
+  for (const found of await Promise.all([load(), load()])) assert.deepEqual([...found], [["bob", 2]]);
+  assert.equal(await cache.get("bob"), 2);
   assert.match(cache.warnings.join(), /not requested/);
+  assert.equal(await cache.getOrLoad("Ada", () => "found"), "found");
+  assert.equal(await cache.getOrLoad(2, never), undefined);
 });
 
 test("a new warning is reported after any number of others", async () => {

@@ -183,8 +183,8 @@ export class Call {
     const encoded = source.encode(values);
     const filledAt = flights.tick();
     const filled = await leases.fill(encoded);
-    for (const [name, value] of values) {
-      this.values.set(name, value);
+    for (const name of names) {
+      this.values.set(name, values.get(name));
       this.endFlight(name, this.outcomeOf(name, encoded.get(name), filled.has(name) ? filledAt : loadedAt));
     }
   }
@@ -203,7 +203,8 @@ export class Call {
   private async loadAlone(names: string[]): Promise<void> {
     if (names.length === 0) return;
     this.context.levels.counters.misses += names.length;
-    for (const [name, value] of await this.context.source.load(this.request, names)) this.values.set(name, value);
+    const values = await this.context.source.load(this.request, names);
+    for (const name of names) this.values.set(name, values.get(name));
   }
 
   /** Replaces values after their soft deadline. Their flights have ended with the old values, so no follower waits. */

@@ -16,7 +16,7 @@ const RECURSIONS_MAX = 32;
 const BACKGROUND_RELOADS_MAX = 16;
 
 export interface LoadRequest {
-  /** A name that the result lacks has no value. */
+  /** A name that the result lacks has no value. Unlike `undefined`, that is not cached. */
   loader: (names: string[], signal: AbortSignal) => Promise<Map<string, unknown>>;
   lifetime: Lifetime;
   signal: AbortSignal | undefined;
@@ -59,7 +59,7 @@ export class Source {
       signal && isStored ? startTimer(settings.hungMs, () => void abortable(loading, signal).catch(abort)) : undefined;
     try {
       const values = await loading;
-      return new Map(names.map((name) => [name, values.get(name)]));
+      return new Map(names.filter((name) => values.has(name)).map((name) => [name, values.get(name)]));
     } catch (error) {
       counters.loadFailures++;
       throw error;
@@ -73,7 +73,7 @@ export class Source {
     try {
       const values = await this.load(request, leases.names, { isStored: true });
       await leases.fill(this.encode(values));
-      return values;
+      return new Map(leases.names.map((name) => [name, values.get(name)]));
     } catch (error) {
       const isAborted = request.signal?.aborted;
       if (!isAborted) this.levels.log.warnOnce(`a reload failed, so the old value is served: ${messageOf(error)}`);
