@@ -138,6 +138,16 @@ test("a get waits for a pending set, and a failed stream is not stored", async (
   assert.equal(await useCache.get("failed"), undefined);
 });
 
+test("a call that joins a fill just after its write inherits its start", async () => {
+  await useCache.get("inner");
+  const inner = fillOf(["joined"]);
+  await useCache.updateTags(["joined"]);
+  await useCache.get("outer");
+  await useCache.set("inner", Promise.resolve(inner));
+  await useCache.set("outer", Promise.resolve(fillOf(["joined"])));
+  assert.equal(await useCache.get("outer"), undefined);
+});
+
 test("a start is inherited through two overlapping fills, but not three", () => {
   const fills = new Fills();
   for (const startMs of [0, 10, 20]) fills.end(fills.add(["a"], startMs), startMs + 15);

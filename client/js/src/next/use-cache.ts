@@ -1,5 +1,6 @@
 /** The handler for `"use cache"`, in the option `cacheHandlers` of Next.js. */
 import { buffer } from "node:stream/consumers";
+import { startTimer } from "../runtime.js";
 import { localTime } from "./clock.js";
 import type { Entries } from "./entries.js";
 import { type Durations, invalidate, withEntries } from "./environment.js";
@@ -71,7 +72,8 @@ async function write(entries: Entries, name: string, entry: CacheEntry): Promise
     const content: Content = { bytes, stale, revalidate, expire };
     await entries.write(name, { content, tags, position, beganUs, modifiedUs: beganUs }, expire);
   }
-  entries.fills.end(fill, localTime());
+  // Next.js lets renders join until it has seen the end of `set`, which takes further promises.
+  startTimer(0, () => entries.fills.end(fill, localTime()));
 }
 
 function streamOf(bytes: Uint8Array): ReadableStream<Uint8Array> {
