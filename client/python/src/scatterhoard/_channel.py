@@ -148,6 +148,17 @@ class Channel:
             raise
         return request.replies if error is None else [error] * len(request.commands)
 
+    async def block(self, command: Command, seconds: float) -> Reply:
+        """Sends a command that may block for this time, on a new connection. The channel must have no other caller."""
+        request = self._turn = Request([command])
+        self._unsent[request] = None
+        self.silence_max = seconds + SILENCE_TIMEOUTS * self._route.timeout
+        try:
+            await self._take_turn(request, monotonic() + self.silence_max)
+        finally:
+            self._disconnect(InDoubt(f"{self._address.label} did not respond in time"))
+        return request.replies[0]
+
     async def close(self) -> None:
         """Waits for the requests before it. The next request connects again."""
         await self._drain()

@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Any, TypeAlias
 
-from .errors import Error, InDoubt, NotDone, PermissionDenied, Refused
+from .errors import Error, Full, InDoubt, NotDone, PermissionDenied, Refused
 
 Command: TypeAlias = tuple[bytes, ...]
 # A value of RESP3, or an instance of `Error`.
@@ -37,6 +37,21 @@ class NotLoggedIn(NotDone):
 
 class TooLarge(Refused):
     """An argument exceeds `--max-value`. The node executes no later command of this connection."""
+
+
+class NotMerged(Refused):
+    """An operation does not fit the pending ones of its column."""
+
+
+class Outdated(Refused):
+    """A batch was written after the selection of a row."""
+
+
+class TimedOut(Refused):
+    """A queue is not written yet."""
+
+
+REFUSALS = {"FULL": Full, "OVERFLOW": NotMerged, "INVALID": NotMerged, "OUTDATED": Outdated, "TIMEOUT": TimedOut}
 
 
 class _Incomplete(Exception):
@@ -125,4 +140,4 @@ def _error(text: str) -> Error:
         return NotDone(text)
     if rest.startswith("Protocol error: invalid bulk length"):
         return TooLarge(rest)
-    return PermissionDenied(rest) if code == "NOPERM" else Refused(rest if code == "ERR" else text)
+    return PermissionDenied(rest) if code == "NOPERM" else REFUSALS.get(code, Refused)(rest if code == "ERR" else text)

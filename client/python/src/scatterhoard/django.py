@@ -1,4 +1,4 @@
-"""A cache backend for Django.
+"""A cache backend for Django, and `Writes` for its models.
 
     CACHES = {"default": {"BACKEND": "scatterhoard.django.ScatterhoardCache", "LOCATION": "redis://localhost:6379/1"}}
 
@@ -25,6 +25,9 @@ from django.utils.module_loading import import_string
 from ._base import load_one
 from ._cluster import marker_of
 from ._codec import Codec
+from ._django_rows import ModelRow as ModelRow
+from ._django_writes import AsyncWrites as AsyncWrites
+from ._django_writes import Writes as Writes
 from ._glob import escape
 from ._interruption import interruption
 from ._keys import encode_key

@@ -1,4 +1,4 @@
-"""Errors of a cache. Each states the effect on data. Invalid arguments raise `TypeError` or `ValueError`."""
+"""Errors of caches and queues. Each states the effect on data. Invalid arguments raise `TypeError` or `ValueError`."""
 
 
 class Error(Exception):
@@ -23,6 +23,25 @@ class Refused(Error):
 
 class PermissionDenied(Refused):
     """No effect: the user may not use the command or the key."""
+
+
+class Full(Refused):
+    """No effect: the bucket of the row is full, until a worker has written it."""
+
+
+class NotWritten(Error):
+    """A wait has timed out. The operations stay in the queue."""
+
+
+class DeadLetters(Error):
+    """The queue is written, except for `count` rows that the database has rejected, at any time."""
+
+    def __init__(self, count: int) -> None:
+        super().__init__(count)
+        self.count = count
+
+    def __str__(self) -> str:
+        return f"{self.count} rows were rejected, and are dead letters: see `hoard queues dead-letters`"
 
 
 class WrongServer(Error):
