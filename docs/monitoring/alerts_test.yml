@@ -288,3 +288,22 @@ tests:
           - {labels: '{alertname="HoardBackupMissing", cronjob="fails-backup"}', value: 1}
           - {labels: '{alertname="HoardBackupMissing", cronjob="never-backup"}', value: 1}
           - {labels: '{alertname="HoardBackupMissing", cronjob="blocked-backup"}', value: 1}
+
+  - name: outboxes that lag, or lose their relay or their triggers
+    interval: 1m
+    input_series:
+      - {series: 'scatterhoard_outbox_lag_seconds{outbox="good", instance="a"}', values: '0x8 90 0x11'}
+      - {series: 'scatterhoard_outbox_lag_seconds{outbox="good", instance="cut-off"}', values: '0+60x20'}
+      - {series: 'scatterhoard_outbox_lag_seconds{outbox="good", instance="replaced"}', values: '0x2 stale'}
+      - {series: 'scatterhoard_outbox_installed{outbox="good"}', values: '1x20'}
+      - {series: 'scatterhoard_outbox_lag_seconds{outbox="slow"}', values: '0x10 60+60x9'}
+      - {series: 'scatterhoard_outbox_lag_seconds{outbox="dead"}', values: '0x10 stale'}
+      - {series: 'scatterhoard_outbox_installed{outbox="rebuilt"}', values: '1x10 0x9'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 9m, exp_samples: []}
+      - expr: sum by (alertname, outbox) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="HoardOutboxDelayed", outbox="slow"}', value: 1}
+          - {labels: '{alertname="HoardOutboxRelayMissing", outbox="dead"}', value: 1}
+          - {labels: '{alertname="HoardOutboxTriggersMissing", outbox="rebuilt"}', value: 1}

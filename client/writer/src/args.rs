@@ -19,6 +19,7 @@ use scatterhoard_writes::SqlOptions;
 #[derive(Debug, Parser)]
 #[command(name = "hoard-writer", version, max_term_width = 100)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(mut_arg("nodes", |nodes| nodes.required(true)))]
 #[command(after_help = "Example:
   hoard-writer --database postgres://app@localhost/app --nodes 127.0.0.1:7001 --table posts")]
 pub(crate) struct Cli {
@@ -41,11 +42,74 @@ pub(crate) enum Command {
     ///
     /// A file is identified by its name and its first line. A renamed file is replayed from its start.
     Replay(ReplayArgs),
+    /// Invalidates cached values after each commit that changes their rows
+    ///
+    /// Triggers append keys and tags to a table, the outbox. A relay invalidates them in the cluster.
+    #[command(subcommand, after_help = OUTBOX_EXAMPLE)]
+    Outbox(Box<OutboxCommand>),
     /// Writes the man pages
     Man {
         /// The folder for the pages
         dir: PathBuf,
     },
+}
+
+const OUTBOX_EXAMPLE: &str = r#"Example of a FILE:
+  name = "cache"
+  [tables.posts]
+  keys = ["post:${id}"]
+  tags = ["feed"]
+  reset = { prefixes = ["post:"], tags = ["feed"] }"#;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum OutboxCommand {
+    /// Checks tables and columns, creates the outbox and its triggers, and shows an example of each key
+    ///
+    /// Repeat it after each edit of the file, and after migrations. The values of tables whose triggers change are reset.
+    #[command(mut_arg("database", |url| url.required(false).required_unless_present("print")))]
+    Install {
+        #[command(flatten)]
+        outbox: OutboxArgs,
+        /// Change nothing, and print the SQL for a migration. Without --database: for PostgreSQL, and unchecked
+        #[arg(long)]
+        print: bool,
+    },
+    /// Runs the relay until it gets SIGTERM or SIGINT. Several can run at the same time
+    #[command(mut_arg("nodes", |nodes| nodes.required(true)))]
+    Run {
+        #[command(flatten)]
+        outbox: OutboxArgs,
+        /// Serve /metrics, /health and /ready: PORT on loopback, or HOST:PORT [default: off]
+        #[arg(long, value_name = "ADDRESS", env = "HOARD_WRITER_HTTP", value_parser = listen_address)]
+        http: Option<SocketAddr>,
+    },
+    /// Fails if a trigger is missing, disabled or outdated, or an entry is older than a minute
+    Status(OutboxArgs),
+    /// Invalidates the prefixes and tags of each `reset`, as needed after a restored backup
+    ///
+    /// Without --nodes, it leaves that to a relay, and waits for it.
+    Reset(OutboxArgs),
+    /// Drops the triggers, waits until a relay has emptied the outbox, and drops the outbox
+    ///
+    /// With --nodes, it empties the outbox itself.
+    Uninstall {
+        #[command(flatten)]
+        outbox: OutboxArgs,
+        /// Do not wait. The values of the remaining entries stay stale
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct OutboxArgs {
+    /// TOML file with the name of the outbox, and the keys and tags of each table
+    #[arg(value_name = "FILE", env = "HOARD_WRITER_OUTBOX")]
+    pub(crate) file: PathBuf,
+    #[command(flatten)]
+    pub(crate) database: DatabaseArgs,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
 }
 
 #[derive(Debug, Args)]
@@ -60,9 +124,9 @@ pub(crate) struct DatabaseArgs {
     pub(crate) database: Option<String>,
     /// PostgreSQL: the schema of the tables [default: the search path, then ?schema= of the URL]
     ///
-    /// The tables of this program stay where they are.
+    /// An outbox is in this schema, too. The other tables of this program stay where they are.
     #[arg(long, value_name = "NAME")]
-    schema: Option<String>,
+    pub(crate) schema: Option<String>,
     /// PostgreSQL: the zone of `timestamp` columns and their defaults, such as Europe/Berlin [default: UTC]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
@@ -94,22 +158,11 @@ impl DatabaseArgs {
 pub(crate) struct WorkArgs {
     #[command(flatten)]
     pub(crate) database: DatabaseArgs,
-    /// One or more nodes, as HOST:PORT or as a URL like that of redis-cli, with the port and the database of the application
-    #[arg(long, value_name = "ADDRESS", num_args = 1.., required = true, value_delimiter = ',')]
-    pub(crate) nodes: Vec<String>,
-    /// User of the cluster. It needs the rules +cluster|slots +hoard.pending ~QUEUE:*
-    ///
-    /// With +hoard.pending.read, it detects more batches that the database or the cluster has lost.
-    #[arg(long, value_name = "NAME", env = "HOARD_WRITER_USER")]
-    pub(crate) user: Option<String>,
-    /// Password of that user, or of the cluster
-    #[arg(long, env = "HOARD_WRITER_PASSWORD", hide_env_values = true)]
-    pub(crate) password: Option<String>,
     /// Names of the queues
     #[arg(long, value_name = "NAME", num_args = 1.., default_value = "default")]
     pub(crate) queue: Vec<String>,
     /// Tables whose rows may be changed. Operations on others become dead letters
-    #[arg(long, value_name = "NAME", num_args = 1.., required_unless_present = "allow")]
+    #[arg(long, value_name = "NAME", num_args = 1.., required_unless_present_any = ["allow", "outbox"])]
     pub(crate) table: Vec<String>,
     /// File with further tables, and the SQL statements that may be executed
     ///
@@ -131,6 +184,27 @@ pub(crate) struct WorkArgs {
     /// port has no password, and shows neither URLs nor texts of errors.
     #[arg(long, value_name = "ADDRESS", env = "HOARD_WRITER_HTTP", value_parser = listen_address)]
     pub(crate) http: Option<SocketAddr>,
+    /// Also run the relay of the outbox in this file: see the command `outbox`
+    #[arg(long, value_name = "FILE", env = "HOARD_WRITER_OUTBOX")]
+    pub(crate) outbox: Option<String>,
+    #[command(flatten)]
+    pub(crate) cluster: ClusterArgs,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ClusterArgs {
+    /// One or more nodes, as HOST:PORT or as a URL like that of redis-cli, with the port and the database of the application
+    #[arg(long, value_name = "ADDRESS", num_args = 1.., value_delimiter = ',')]
+    pub(crate) nodes: Vec<String>,
+    /// User of the cluster. A worker needs the rules +cluster|slots +hoard.pending ~QUEUE:*
+    ///
+    /// With +hoard.pending.read, it detects more batches that the database or the cluster has lost. The relay of an
+    /// outbox needs +cluster|slots +select +del +hoard.invalidate ~*
+    #[arg(long, value_name = "NAME", env = "HOARD_WRITER_USER")]
+    pub(crate) user: Option<String>,
+    /// Password of that user, or of the cluster
+    #[arg(long, env = "HOARD_WRITER_PASSWORD", hide_env_values = true)]
+    pub(crate) password: Option<String>,
     #[cfg(feature = "tls")]
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
@@ -206,7 +280,7 @@ mod tests {
         let work =
             ["hoard-writer", "--database", "sqlite://a", "--nodes", "a:1", "b:2", "--table", "t"];
         let work = Cli::parse_from(work).work;
-        assert_eq!((work.nodes.len(), &*work.queue), (2, &["default".to_owned()][..]));
+        assert_eq!((work.cluster.nodes.len(), &*work.queue), (2, &["default".to_owned()][..]));
         let replay = ["hoard-writer", "replay", "--database", "sqlite://a", "--table", "t", "f"];
         assert!(matches!(Cli::parse_from(replay).command, Some(Command::Replay(_))));
     }

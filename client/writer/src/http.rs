@@ -1,4 +1,4 @@
-//! The port for metrics and health. It has no authentication, so it shows only numbers and the names of queues.
+//! The port for metrics and health. It has no authentication, so it shows only numbers and the names of queues and outboxes.
 #![expect(clippy::disallowed_types, reason = "this program does not run in a simulation")]
 
 use std::convert::Infallible;
@@ -18,6 +18,8 @@ use scatterhoard_writes::Worker;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{interval, sleep, timeout};
 use tracing::info;
+
+use crate::outbox::Health;
 
 /// Clients must not use up the files that the connections to the database need.
 const CONNECTIONS_MAX: usize = 128;
@@ -46,13 +48,17 @@ impl Server {
     }
 
     /// `workers`: with the names of their queues.
-    pub(crate) async fn serve(&self, workers: &[(&String, Worker)]) -> Infallible {
+    pub(crate) async fn serve(
+        &self,
+        workers: &[(&String, Worker)],
+        relay: Option<&Health>,
+    ) -> Infallible {
         let mut connections = FuturesUnordered::new();
         let mut upkeep = interval(UPKEEP_INTERVAL);
         loop {
             tokio::select! {
                 accepted = self.listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                    Ok((stream, _)) => connections.push(self.answer(stream, workers)),
+                    Ok((stream, _)) => connections.push(self.answer(stream, workers, relay)),
                     Err(_) => sleep(ACCEPT_PAUSE).await,
                 },
                 Some(()) = connections.next() => {}
@@ -61,14 +67,22 @@ impl Server {
         }
     }
 
-    async fn answer(&self, stream: TcpStream, workers: &[(&String, Worker)]) {
+    async fn answer(
+        &self,
+        stream: TcpStream,
+        workers: &[(&String, Worker)],
+        relay: Option<&Health>,
+    ) {
         let service = service_fn(|request| {
             let (status, text) = match (request.method(), request.uri().path()) {
                 (&Method::GET | &Method::HEAD, "/metrics") => {
+                    if let Some(relay) = relay {
+                        relay.export();
+                    }
                     (StatusCode::OK, self.metrics.render())
                 }
                 (&Method::GET | &Method::HEAD, "/health") => (StatusCode::OK, "ok\n".to_owned()),
-                (&Method::GET | &Method::HEAD, "/ready") => readiness(workers),
+                (&Method::GET | &Method::HEAD, "/ready") => readiness(workers, relay),
                 _ => (StatusCode::NOT_FOUND, "use GET /metrics, /health or /ready\n".to_owned()),
             };
             let response = Response::builder()
@@ -82,13 +96,13 @@ impl Server {
     }
 }
 
-fn readiness(workers: &[(&String, Worker)]) -> (StatusCode, String) {
+fn readiness(workers: &[(&String, Worker)], relay: Option<&Health>) -> (StatusCode, String) {
     let problems = workers.iter().filter_map(|(queue, worker)| {
         let count = worker.failing_buckets();
         (count > 0)
             .then(|| format!("queue {queue}: {count} of 64 buckets fail; see `hoard queues`\n"))
     });
-    match problems.collect::<String>() {
+    match problems.chain(relay.map(Health::problems)).collect::<String>() {
         problems if problems.is_empty() => (StatusCode::OK, "ok\n".to_owned()),
         problems => (StatusCode::SERVICE_UNAVAILABLE, problems),
     }

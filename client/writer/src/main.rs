@@ -1,7 +1,9 @@
-//! The program `hoard-writer`: writes the pending operations of a cluster, or fallback files, to a database.
+//! The program `hoard-writer`: writes the pending operations of a cluster, or fallback files, to a database, and relays
+//! the invalidations of its outbox.
 
 mod args;
 mod http;
+mod outbox;
 
 use std::fs;
 use std::io::IsTerminal as _;
@@ -11,7 +13,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
 use clap::{CommandFactory as _, Parser as _};
-use futures_util::future::{OptionFuture, select_all};
+use futures_util::StreamExt as _;
+use futures_util::future::OptionFuture;
+use futures_util::stream::FuturesUnordered;
 use scatterhoard_client::{Cluster, Config};
 use scatterhoard_writes::{
     Reason, Replay, ReplayEvent, SqlOptions, SqlSink, SqlTable, Worker, Writes,
@@ -25,7 +29,8 @@ use tracing_subscriber::fmt;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::args::{Cli, Command, DatabaseArgs, ReplayArgs, WorkArgs};
+use crate::args::{Cli, ClusterArgs, Command, DatabaseArgs, ReplayArgs, WorkArgs};
+use crate::outbox::Relay;
 
 /// Time to finish the current transactions: shorter than the 10 s after which container runtimes kill a process.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
@@ -51,6 +56,7 @@ async fn main() -> ExitCode {
     let result = match cli.command {
         Some(Command::Replay(args)) => replay(args).await,
         Some(Command::Man { dir }) => write_man_pages(&dir),
+        Some(Command::Outbox(command)) => Box::pin(outbox::execute(*command)).await,
         None => Box::pin(work(cli.work)).await,
     };
     drop(log);
@@ -88,21 +94,22 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
         Some(path) => read_allow_file(path)?,
         None => AllowFile::default(),
     };
+    let file = args.outbox.filter(|path| !path.is_empty());
+    let file = file.map(|path| outbox::File::read(path.as_ref())).transpose()?;
+    // A worker without tables would turn all operations into dead letters.
+    let has_workers = !args.table.is_empty() || args.allow.is_some();
+    ensure!(has_workers || file.is_some(), "--table, --allow or --outbox is required");
     let server = OptionFuture::from(args.http.map(http::Server::bind)).await.transpose()?;
-    let mut config = Config::new(args.nodes);
-    config.user = args.user.filter(|user| !user.is_empty());
-    // A user without a password still needs to log in.
-    config.password = args.password.or_else(|| config.user.is_some().then(String::new));
-    #[cfg(feature = "tls")]
-    {
-        config.tls = args.tls.into_config();
+    let cluster = connect_cluster(args.cluster).await?;
+    let relay = file.map(|file| Relay::connect(file, &args.database, cluster.clone()));
+    let relay = OptionFuture::from(relay).await.transpose()?;
+    if !has_workers {
+        return serve(server, Vec::new(), relay, stop_signal()?).await;
     }
-    let cluster = Cluster::connect_with(config).await.context("cannot connect to the cluster")?;
     let options = args.database.options();
     let options = if args.strict_keys { options.strict_keys() } else { options };
     let sink = connect(&args.database, options).await?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let stop = stop_signal()?;
     let mut workers = Vec::new();
     for queue in &args.queue {
         let writes = Writes::builder(cluster.clone()).queue(queue)?.build();
@@ -116,22 +123,64 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
         workers.push((queue, worker.period(args.period).start()));
         info!(queue, "started");
     }
-    let denials = workers.iter().map(|(_, worker)| Box::pin(worker.permission_denied()));
-    let serving = OptionFuture::from(server.as_ref().map(|it| it.serve(&workers)));
+    serve(server, workers, relay, stop).await
+}
+
+/// Handles SIGTERM and SIGINT from now on. The future ends with the first one.
+fn stop_signal() -> anyhow::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}
+
+/// `workers`: with the names of their queues.
+async fn serve(
+    server: Option<http::Server>,
+    workers: Vec<(&String, Worker)>,
+    relay: Option<Relay>,
+    stop: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    if let Some(relay) = &relay {
+        relay.start().await;
+    }
+    let denials = workers.iter().map(|(queue, worker)| async move {
+        anyhow!("{}; the user needs +hoard.pending ~{queue}:*", worker.permission_denied().await)
+    });
+    let health = relay.as_ref().map(Relay::health);
+    let serving = OptionFuture::from(server.as_ref().map(|it| it.serve(&workers, health)));
+    let relaying = OptionFuture::from(relay.as_ref().map(|it| Box::pin(it.run())));
     let result = tokio::select! {
         Some(never) = serving => match never {},
-        _ = terminate.recv() => Ok(()),
-        _ = interrupt.recv() => Ok(()),
-        (error, index, _) = select_all(denials) => {
-            Err(anyhow!("{error}; the user needs +hoard.pending ~{}:*", args.queue[index]))
-        }
+        Some(never) = relaying => match never {},
+        () = stop => Ok(()),
+        Some(error) = async { denials.collect::<FuturesUnordered<_>>().next().await } => Err(error),
     };
     let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
     for (queue, worker) in workers {
         let report = worker.shutdown(deadline).await;
         info!(queue, ?report, "stopped");
     }
+    if let Some(relay) = &relay {
+        relay.finish().await;
+    }
     result
+}
+
+async fn connect_cluster(args: ClusterArgs) -> anyhow::Result<Cluster> {
+    let mut config = Config::new(args.nodes);
+    config.user = args.user.filter(|user| !user.is_empty());
+    // A user without a password still needs to log in.
+    config.password = args.password.or_else(|| config.user.is_some().then(String::new));
+    #[cfg(feature = "tls")]
+    {
+        config.tls = args.tls.into_config();
+    }
+    Cluster::connect_with(config).await.context("cannot connect to the cluster")
 }
 
 async fn replay(args: ReplayArgs) -> anyhow::Result<()> {

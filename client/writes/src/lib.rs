@@ -117,6 +117,9 @@ pub use replay::{
 pub use retry::Retry;
 pub use sink::Sink;
 #[cfg(any(feature = "postgres", feature = "sqlite"))]
+#[doc(hidden)]
+pub use sql::PlainSql;
+#[cfg(any(feature = "postgres", feature = "sqlite"))]
 pub use sql::{JsonRow, MIGRATIONS_TABLE, SqlOptions, SqlSink, SqlTable};
 #[cfg(all(feature = "cache", any(feature = "postgres", feature = "sqlite")))]
 pub use sql::{SqlSource, SqlSourceError};

@@ -248,6 +248,39 @@ groups:
             They are kept, but not written until they are retried or deleted. For the errors, run: hoard queues
             dead-letters {{ $labels.queue }} --http HOST:8379
 
+      # The relays of an outbox share their work, so one that works is enough.
+      - alert: HoardOutboxDelayed
+        expr: min by (job, outbox) (scatterhoard_outbox_lag_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Outbox {{ $labels.outbox }} is {{ $value | humanizeDuration }} behind its database'
+          description: >-
+            Caches return old values. The relay cannot use the cluster or the database, or has an old file. Its log has
+            the error (journalctl -u hoard-writer).
+
+      - alert: HoardOutboxRelayMissing
+        expr: >-
+          count by (job, outbox) (last_over_time(scatterhoard_outbox_lag_seconds[1d]))
+          unless on (job, outbox) scatterhoard_outbox_lag_seconds
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'No relay of outbox {{ $labels.outbox }} answers'
+          description: >-
+            Caches return old values, and the outbox grows. Start hoard-writer. This alert ends after a day, also
+            without a relay.
+
+      - alert: HoardOutboxTriggersMissing
+        expr: max by (job, outbox) (scatterhoard_outbox_installed) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The triggers of outbox {{ $labels.outbox }} do not match its file'
+          description: >-
+            Changes of rows may leave old values in caches. For the tables and the remedy, run: hoard-writer outbox
+            status FILE --database URL
+
       - alert: HoardCertificateExpiresSoon
         expr: hoard_tls_certificate_expiry_timestamp_seconds - time() > 0 < 14 * 86400
         for: 5m

@@ -13,9 +13,9 @@ use crate::{Reason, SqlOptions};
 
 /// Checks the options, and returns an empty catalog with their statements.
 pub(super) async fn catalog(pool: &PgPool, options: SqlOptions) -> Result<Catalog, Reason> {
-    const SCHEMAS: &str = "SELECT relnamespace::regnamespace::text, \
-        EXISTS (SELECT FROM pg_namespace WHERE nspname = $1) \
-        FROM pg_class WHERE oid = 'scatterhoard_batches'::regclass";
+    const SCHEMAS: &str = "SELECT concat((SELECT relnamespace::regnamespace::text || '.' \
+        FROM pg_class WHERE oid = to_regclass('scatterhoard_batches'))), \
+        EXISTS (SELECT FROM pg_namespace WHERE nspname = $1)";
     if options.has_sqlite_times {
         return Err("SQLite's format of times is not an option for PostgreSQL".into());
     }
@@ -28,7 +28,7 @@ pub(super) async fn catalog(pool: &PgPool, options: SqlOptions) -> Result<Catalo
             if !row.try_get::<bool, _>(1)? {
                 return Err(format!("the database has no schema {schema:?}").into());
             }
-            catalog.own_prefix = row.try_get::<String, _>(0)? + ".";
+            catalog.own_prefix = row.try_get(0)?;
             Some([literal(&quoted_name(schema)), current])
         }
         (None, Some(schema)) => Some([current, literal(&quoted_name(schema))]),

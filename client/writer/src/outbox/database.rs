@@ -1,0 +1,85 @@
+//! The connection to the database of an outbox. Each call is one transaction, with a timeout.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use scatterhoard_writes::{PlainSql, Reason, Value};
+use tokio::time::timeout;
+
+use super::dialect::{Dialect, Names};
+use super::postgres;
+use crate::args::DatabaseArgs;
+
+/// Longer than a wait for a lock, whose error says more. The next call uses another connection.
+const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) struct Database {
+    sql: PlainSql,
+    pub(super) names: Names,
+    /// `--schema`
+    pub(super) schema: Option<String>,
+}
+
+/// A row of a result. A column of another type than the expected one counts as NULL.
+#[derive(Default)]
+pub(super) struct Record(Vec<Value>);
+
+impl Database {
+    pub(super) async fn connect(args: &DatabaseArgs, name: &str) -> Result<Self> {
+        let url = args.database.as_ref().expect("a required argument");
+        let sql = limited(PlainSql::connect(url, args.options()))
+            .await
+            .context("cannot connect to the database")?;
+        let dialect = if url.starts_with("sqlite:") { Dialect::Sqlite } else { Dialect::Postgres };
+        let names = Names::new(dialect, args.schema.as_deref().unwrap_or_default(), name);
+        let mut database = Self { sql, names, schema: args.schema.clone() };
+        if dialect == Dialect::Postgres && args.schema.is_none() {
+            database.names = Names::new(dialect, &postgres::default_schema(&database).await?, name);
+        }
+        Ok(database)
+    }
+
+    pub(super) async fn fetch(&self, sql: &str) -> Result<Vec<Record>> {
+        Ok(limited(self.sql.fetch(sql)).await?.into_iter().map(Record).collect())
+    }
+
+    /// Returns the only row, or one of NULLs.
+    pub(super) async fn fetch_one(&self, sql: &str) -> Result<Record> {
+        Ok(self.fetch(sql).await?.pop().unwrap_or_default())
+    }
+
+    pub(super) async fn execute(&self, sql: &str) -> Result<()> {
+        limited(self.sql.execute(sql)).await
+    }
+}
+
+/// The call is boxed, because the futures of the driver are large.
+fn limited<T>(call: impl Future<Output = Result<T, Reason>>) -> impl Future<Output = Result<T>> {
+    let call = Box::pin(timeout(CALL_TIMEOUT, call));
+    async {
+        let result = call
+            .await
+            .map_err(|_| anyhow!("the database has not answered for {CALL_TIMEOUT:?}"))?;
+        result.map_err(|error| anyhow!(error))
+    }
+}
+
+impl Record {
+    pub(super) fn optional_integer(&self, column: usize) -> Option<i64> {
+        if let Some(Value::Int(number)) = self.0.get(column) { Some(*number) } else { None }
+    }
+
+    /// NULL is 0.
+    pub(super) fn integer(&self, column: usize) -> i64 {
+        self.optional_integer(column).unwrap_or_default()
+    }
+
+    /// NULL is empty.
+    pub(super) fn text(&self, column: usize) -> &str {
+        if let Some(Value::Text(text)) = self.0.get(column) { text } else { "" }
+    }
+
+    pub(super) fn bytes(&self, column: usize) -> Option<&[u8]> {
+        if let Some(Value::Bytes(bytes)) = self.0.get(column) { Some(bytes) } else { None }
+    }
+}

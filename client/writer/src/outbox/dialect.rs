@@ -1,0 +1,190 @@
+//! Names, literals and templates as SQL, and the statements that both databases share. Pure.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::file::{File, Rule};
+use super::template::{Column, Template};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dialect {
+    Postgres,
+    Sqlite,
+}
+
+pub(super) fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+pub(super) fn join(items: impl IntoIterator<Item = impl ToString>, separator: &str) -> String {
+    items.into_iter().map(|it| it.to_string()).collect::<Vec<_>>().join(separator)
+}
+
+impl Dialect {
+    /// A text as an expression. Characters that tools for migrations take for parameters or ends of statements become codes.
+    pub(super) fn literal(self, text: &str) -> String {
+        let mut inner = String::new();
+        let mut previous = ' ';
+        for (at, it) in text.char_indices() {
+            let is_parameter = it == ':'
+                && !(previous.is_alphanumeric() || previous == ':')
+                && text[at + 1..].starts_with(|next: char| next.is_alphanumeric() || next == '_');
+            if is_parameter || it.is_ascii_control() || r"'\$%?;".contains(it) {
+                inner += &match self {
+                    Self::Postgres => format!(r"\{:03o}", u32::from(it)),
+                    Self::Sqlite => format!("' || char({}) || '", u32::from(it)),
+                };
+            } else {
+                inner.push(it);
+            }
+            previous = it;
+        }
+        match self {
+            Self::Postgres if inner != text => format!("E'{inner}'"),
+            Self::Postgres => format!("'{inner}'"),
+            Self::Sqlite => format!("'{inner}'").replace(" || ''", "").replace("'' || ", ""),
+        }
+    }
+
+    /// The key or tag of a row; NULL if one of its columns is. Tuples are escaped as by `scatterhoard_client::cache::Key`.
+    pub(super) fn expression(self, template: &Template, row: &str) -> String {
+        let mut terms = vec![self.literal(&template.start)];
+        let slash = match self {
+            Self::Postgres => "chr(92)",
+            Self::Sqlite => "char(92)",
+        };
+        let escaped = |column| {
+            let text = self.column(column, row);
+            format!("replace(replace({text}, {slash}, {slash} || {slash}), ':', {slash} || ':')")
+        };
+        for placeholder in &template.placeholders {
+            terms.push(match &placeholder.columns[..] {
+                [column] => self.column(column, row),
+                tuple => join(tuple.iter().map(escaped), " || ':' || "),
+            });
+            if !placeholder.suffix.is_empty() {
+                terms.push(self.literal(&placeholder.suffix));
+            }
+        }
+        terms.join(" || ")
+    }
+
+    fn column(self, column: &Column, row: &str) -> String {
+        let name = format!("{row}.{}", quoted(&column.name));
+        let text = match self {
+            // The collation of the column may ignore case.
+            Self::Postgres => format!("{name}::text COLLATE \"C\""),
+            // Without CASE: tools that split scripts take its END for that of the trigger.
+            Self::Sqlite if column.is_uuid => {
+                format!("coalesce((SELECT hex({name}) WHERE typeof({name}) = 'blob'), {name})")
+            }
+            Self::Sqlite => name,
+        };
+        if !column.is_uuid {
+            return text;
+        }
+        let groups = ["1, 8", "9, 4", "13, 4", "17, 4", "21"];
+        let groups = groups.map(|range| format!("substr(replace({text}, '-', ''), {range})"));
+        format!("lower({})", groups.join(" || '-' || "))
+    }
+
+    /// A point in time as milliseconds since an arbitrary start.
+    pub(super) fn millis(self, time: &str) -> String {
+        match self {
+            Self::Postgres => format!("(date_part('epoch', {time}) * 1000)::bigint"),
+            Self::Sqlite => format!("CAST({time} * 86400000 AS INTEGER)"),
+        }
+    }
+
+    pub(super) fn now(self) -> &'static str {
+        match self {
+            Self::Postgres => "pg_catalog.clock_timestamp()",
+            Self::Sqlite => "julianday('now')",
+        }
+    }
+
+    /// A text as UTF-8. Both databases can hold invalid text, which must not stop the relay.
+    pub(super) fn bytes(self, text: &str) -> String {
+        match self {
+            Self::Postgres => format!(
+                "convert_to({text}, CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END)"
+            ),
+            Self::Sqlite => format!("CAST({text} AS BLOB)"),
+        }
+    }
+}
+
+/// The objects of one outbox.
+#[derive(Debug)]
+pub(super) struct Names {
+    pub(super) dialect: Dialect,
+    /// Without quotes. Empty for SQLite.
+    pub(super) schema: String,
+    /// Without quotes: the table of the entries, and the start of the names of functions and triggers.
+    pub(super) base: String,
+    /// The table of the entries, as SQL.
+    pub(super) entries: String,
+    /// The table of the installed and the retired templates, as SQL.
+    pub(super) templates: String,
+}
+
+impl Names {
+    pub(super) fn new(dialect: Dialect, schema: &str, name: &str) -> Self {
+        let qualified = |name: &str| match dialect {
+            Dialect::Postgres => format!("{}.{}", quoted(schema), quoted(name)),
+            Dialect::Sqlite => quoted(name),
+        };
+        let base = format!("scatterhoard_outbox_{name}");
+        let templates = qualified(&format!("scatterhoard_templates_{name}"));
+        Self { dialect, schema: schema.to_owned(), entries: qualified(&base), templates, base }
+    }
+
+    /// A name that ends with eight hexadecimal digits.
+    pub(super) fn hashed(&self, text: &str) -> String {
+        format!("{}_{:08x}", self.base, xxh3_64(text.as_bytes()) >> 32)
+    }
+
+    pub(super) fn append(&self) -> String {
+        format!("INSERT INTO {} (template, name)", self.entries)
+    }
+
+    pub(super) fn append_reset(&self, rule: &Rule, condition: &str) -> String {
+        let rows = rule
+            .reset
+            .iter()
+            .map(|it| format!("({}, {})", it.id.0, self.dialect.literal(&it.text)));
+        format!(
+            "{} SELECT * FROM (VALUES {}) AS entries WHERE {condition};",
+            self.append(),
+            join(rows, ", ")
+        )
+    }
+
+    /// A condition that is false during the first installation, which resets nothing.
+    pub(super) fn was_installed(&self) -> String {
+        format!("EXISTS (SELECT 1 FROM {})", self.templates)
+    }
+
+    pub(super) fn create_templates(&self) -> String {
+        format!(
+            "CREATE TABLE IF NOT EXISTS {} (
+  id bigint PRIMARY KEY, kind text NOT NULL, pattern text NOT NULL, is_retired bigint NOT NULL);",
+            self.templates
+        )
+    }
+
+    /// Records the templates of a file, and retires the others. A later installation removes those without entries.
+    pub(super) fn record_templates(&self, file: &File) -> String {
+        let Self { dialect, entries, templates, .. } = self;
+        let rows = file.templates().into_values().map(|(_, it)| {
+            format!("({}, '{}', {}, 0)", it.id.0, it.kind.name(), dialect.literal(&it.text))
+        });
+        format!(
+            "DELETE FROM {templates} WHERE is_retired = 1 AND id NOT IN (SELECT DISTINCT template FROM {entries});
+UPDATE {templates} SET is_retired = 1 WHERE is_retired = 0;
+INSERT INTO {templates} (id, kind, pattern, is_retired) VALUES
+  {}
+  ON CONFLICT (id) DO UPDATE SET is_retired = 0;",
+            join(rows, ",\n  ")
+        )
+    }
+}

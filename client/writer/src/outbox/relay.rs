@@ -1,0 +1,243 @@
+//! The relay: reads entries, invalidates them outside of any transaction, and then deletes exactly the acknowledged ones.
+//!
+//! Relays need no coordination, because an invalidation can be repeated.
+
+mod batch;
+mod checks;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::rc::Rc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use scatterhoard_client::Cluster;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+
+use self::batch::Batch;
+use super::database::Database;
+use super::dialect::Dialect;
+use super::entries::{BATCH_ENTRIES_MAX, Recorded, Seen};
+use super::file::{File, Rule};
+use super::health::{Health, Problem};
+use super::invalidation::{self, explain};
+use super::template::{Kind, TemplateId};
+use crate::args::DatabaseArgs;
+
+/// Rejected: `NOTIFY`, which serializes commits, and does not pass a pooler.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const TEMPLATES_INTERVAL: Duration = Duration::from_secs(1);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A command is one log entry in each partition, and each of its tags can take milliseconds.
+const TAGS_PER_COMMAND: usize = 8;
+
+/// After this time, the remaining tags of a batch let newer keys pass.
+const TAGS_DURATION_MAX: Duration = Duration::from_millis(100);
+
+/// The pause between two counts of the backlog, as a multiple of their time.
+const COUNT_PAUSE_FACTOR: u32 = 10;
+
+pub(crate) struct Relay {
+    database: Database,
+    cluster: Cluster,
+    /// Replaced after an edited file was installed.
+    file: RefCell<Rc<File>>,
+    /// The last stamp of each rule, by its templates.
+    stamps: RefCell<BTreeMap<Vec<TemplateId>, String>>,
+    health: Health,
+}
+
+/// The state between two rounds. An absent time has passed.
+#[derive(Default)]
+struct Schedule {
+    recorded: Recorded,
+    templates_due: Option<Instant>,
+    count_due: Option<Instant>,
+    /// Tags and prefixes pause for as long as they have taken, so they get at most half of the replicas' time.
+    tags_due: Option<Instant>,
+    /// A full batch of tags may hide keys, so the next round reads only those.
+    are_keys_next: bool,
+}
+
+fn has_passed(time: Option<Instant>) -> bool {
+    time.is_none_or(|it| it <= Instant::now())
+}
+
+impl Relay {
+    pub(crate) async fn connect(file: File, args: &DatabaseArgs, cluster: Cluster) -> Result<Self> {
+        let database = Database::connect(args, &file.name).await?;
+        database.ensure_installed().await?;
+        let lag = database.lag().await.context("cannot read the outbox")?;
+        let health = Health::new(&file.name, lag);
+        Ok(Self {
+            database,
+            cluster,
+            file: RefCell::new(Rc::new(file)),
+            stamps: RefCell::default(),
+            health,
+        })
+    }
+
+    pub(crate) fn health(&self) -> &Health {
+        &self.health
+    }
+
+    fn file(&self) -> Rc<File> {
+        Rc::clone(&self.file.borrow())
+    }
+
+    /// Checks the triggers, so that the first answer of `/ready` is true.
+    pub(crate) async fn start(&self) {
+        self.health.record(Problem::Inspection, self.check_triggers().await);
+        info!(outbox = self.file().name, "started");
+    }
+
+    /// Relays and checks. It can be cancelled at any time.
+    pub(crate) async fn run(&self) -> Infallible {
+        tokio::select! {
+            never = self.forward() => never,
+            never = self.watch_lag() => never,
+            never = self.watch_cluster() => never,
+            never = self.watch_triggers() => never,
+        }
+    }
+
+    /// One more round, for the last writes of the workers in this process.
+    pub(crate) async fn finish(&self) {
+        let _the_rest_stays =
+            timeout(FINISH_TIMEOUT, Box::pin(self.round(&mut Schedule::default()))).await;
+        info!(outbox = self.file().name, "stopped");
+    }
+
+    pub(super) async fn forward(&self) -> Infallible {
+        let mut schedule = Schedule::default();
+        loop {
+            let pause = self.round(&mut schedule).await.unwrap_or_else(|error| {
+                self.health.record::<()>(Problem::Relay, Err(error));
+                RETRY_PAUSE
+            });
+            sleep(pause).await;
+        }
+    }
+
+    /// Relays one batch, and returns the pause before the next.
+    async fn round(&self, schedule: &mut Schedule) -> Result<Duration> {
+        let has_tags =
+            !std::mem::take(&mut schedule.are_keys_next) && has_passed(schedule.tags_due);
+        let file = self.file();
+        let own = file.templates();
+        let newer = schedule.recorded.installed.iter().filter(|id| !own.contains_key(id));
+        let known = own.values().map(|(_, it)| *it).chain(schedule.recorded.retired.values());
+        let paused = known.filter(|it| !has_tags && it.kind != Kind::Key).map(|it| &it.id);
+        let entries = self.database.entries_except(newer.chain(paused).copied().collect()).await?;
+        // After the entries, so that it has the templates of each.
+        if has_passed(schedule.templates_due)
+            || entries.iter().any(|it| !own.contains_key(&it.template))
+        {
+            schedule.recorded = self.database.recorded().await?;
+            schedule.templates_due = Some(Instant::now() + TEMPLATES_INTERVAL);
+            self.reload(&schedule.recorded);
+        }
+        let is_full = entries.len() == BATCH_ENTRIES_MAX;
+        schedule.are_keys_next = is_full && has_tags;
+        if is_full && has_tags && has_passed(schedule.count_due) {
+            // If a count or a reset fails, single entries continue meanwhile.
+            let started = Instant::now();
+            let rule = self.database.overflowing_rule(&file).await;
+            schedule.count_due = Some(Instant::now() + started.elapsed() * COUNT_PAUSE_FACTOR);
+            if let Some(rule) = rule? {
+                self.replace_backlog(rule, schedule).await?;
+                return Ok(Duration::ZERO);
+            }
+        }
+        let mut batch = Batch::new(&entries, &file, &schedule.recorded);
+        let keys = batch.names(Kind::Key);
+        let mut result = self.invalidate(&mut batch, Kind::Key, &keys).await;
+        if has_tags && result.is_ok() {
+            let started = Instant::now();
+            result = self.invalidate_tags(&mut batch).await;
+            schedule.tags_due = result.is_ok().then(|| Instant::now() + started.elapsed());
+        }
+        let invalidated = batch.invalidated();
+        let done = Seen::of(&[&invalidated[..], &batch.discarded].concat());
+        if let Some(done) = &done {
+            self.delete(done).await?;
+            self.health.record_relayed(invalidated.len());
+            self.health.record_discarded(batch.discarded.len());
+        }
+        result?;
+        // A round without tags does not show that they work again.
+        if has_tags {
+            self.health.record(Problem::Relay, Ok(()));
+        }
+        Ok(if is_full && done.is_some() { Duration::ZERO } else { POLL_INTERVAL })
+    }
+
+    /// Uses the file on the disk if that is the installed one. Otherwise the check of the triggers reports the difference.
+    fn reload(&self, recorded: &Recorded) {
+        let old = self.file();
+        if !recorded.agrees_with(&old)
+            && let Ok(new) = File::read(&old.path)
+            && new.name == old.name
+            && recorded.agrees_with(&new)
+        {
+            info!(outbox = new.name, "reloaded the edited file");
+            self.file.replace(Rc::new(new));
+        }
+    }
+
+    async fn invalidate<'a>(
+        &self,
+        batch: &mut Batch<'a>,
+        kind: Kind,
+        names: &[&'a [u8]],
+    ) -> Result<()> {
+        let results = invalidation::invalidate(&self.cluster, kind, names).await;
+        let acknowledged = names.iter().zip(&results).filter(|(_, result)| result.is_ok());
+        batch.acknowledged.extend(acknowledged.map(|(name, _)| (kind, *name)));
+        results.into_iter().collect::<Result<(), _>>().map_err(explain)
+    }
+
+    /// Invalidates all prefixes, and the oldest tags.
+    async fn invalidate_tags(&self, batch: &mut Batch<'_>) -> Result<()> {
+        for prefix in batch.names(Kind::Prefix) {
+            self.invalidate(batch, Kind::Prefix, &[prefix]).await?;
+        }
+        let started = Instant::now();
+        for tags in batch.names(Kind::Tag).chunks(TAGS_PER_COMMAND) {
+            self.invalidate(batch, Kind::Tag, tags).await?;
+            // Without a finished entry, the next round would repeat the same tags.
+            if started.elapsed() >= TAGS_DURATION_MAX && batch.is_oldest_done() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn replace_backlog(&self, rule: &Rule, schedule: &mut Schedule) -> Result<()> {
+        let pages = self.database.backlog(rule).await?;
+        let started = Instant::now();
+        invalidation::reset(&self.cluster, rule).await?;
+        schedule.tags_due = Some(Instant::now() + started.elapsed());
+        warn!(table = rule.name, "reset, because its backlog is too large");
+        for page in &pages {
+            self.delete(page).await?;
+        }
+        schedule.count_due = None;
+        Ok(())
+    }
+
+    async fn delete(&self, seen: &Seen) -> Result<()> {
+        let started = Instant::now();
+        self.database.delete(seen).await.context("cannot delete from the outbox")?;
+        // Writers poll for the lock, so they would starve between deletions without a pause.
+        if self.database.names.dialect == Dialect::Sqlite {
+            sleep(started.elapsed().min(POLL_INTERVAL)).await;
+        }
+        Ok(())
+    }
+}

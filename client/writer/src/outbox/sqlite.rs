@@ -1,0 +1,185 @@
+//! The triggers in SQLite: their installation, and their state in the catalog.
+
+mod conflicts;
+
+use std::collections::BTreeMap;
+
+use anyhow::{Result, ensure};
+
+use super::database::Database;
+use super::dialect::{Dialect, join, quoted};
+use super::file::{File, Rule};
+use super::schema::{Content, Relation, Table, TableColumn};
+
+/// `CREATE TRIGGER` statements, by name.
+type Triggers = BTreeMap<String, String>;
+
+/// A trigger cannot write to another database, so any schema but `main` is a part of the name.
+fn table_name(rule: &Rule) -> String {
+    join(rule.schema.iter().filter(|it| *it != "main").chain([&rule.table]), ".")
+}
+
+pub(super) async fn table<'a>(database: &Database, rule: &'a Rule) -> Result<Table<'a>> {
+    let name = table_name(rule);
+    let text = Dialect::Sqlite.literal(&name);
+    let sql = format!(
+        "SELECT type = 'table' AND rootpage > 0, encoding FROM sqlite_master, pragma_encoding \
+         WHERE type <> 'trigger' AND name COLLATE NOCASE = {text}"
+    );
+    let mut table = Table { rule, sql: quoted(&name), relation: None, columns: Vec::new() };
+    let Some(found) = database.fetch(&sql).await?.pop() else { return Ok(table) };
+    ensure!(found.text(1) == "UTF-8", "an outbox needs a database in UTF-8, not {}", found.text(1));
+    if found.integer(0) == 0 {
+        return Ok(Table { relation: Some(Relation::Other), ..table });
+    }
+    for row in database.fetch(&format!("SELECT name, type FROM pragma_table_xinfo({text})")).await?
+    {
+        let declared = row.text(1).to_owned();
+        table.columns.push(TableColumn {
+            name: row.text(0).to_owned(),
+            content: content(&declared),
+            declared,
+        });
+    }
+    Ok(Table { relation: Some(Relation::Table), ..table })
+}
+
+fn content(declared: &str) -> Content {
+    let declared = declared.to_ascii_uppercase();
+    let has = |parts: &[&str]| parts.iter().any(|part| declared.contains(part));
+    match &*declared {
+        "" | "ANY" => Content::Text,
+        _ if has(&["INT", "SERIAL"]) => Content::Integer,
+        _ if has(&["CHAR", "CLOB", "TEXT", "STRING"]) => Content::Text,
+        _ if has(&["UUID", "GUID"]) => Content::Uuid,
+        _ if has(&["BLOB", "BINARY"]) => Content::Blob,
+        _ => Content::Other,
+    }
+}
+
+async fn needed_triggers(database: &Database, table: &Table<'_>) -> Result<Triggers> {
+    let conflicts = conflicts::conditions(database, table).await?;
+    let mut bodies = BTreeMap::<&str, String>::new();
+    for template in &table.rule.templates {
+        let [old, new, other] =
+            ["OLD", "NEW", &table.sql].map(|row| Dialect::Sqlite.expression(template, row));
+        let mut append = |event, name: &str, from: &str, condition: &str| {
+            *bodies.entry(event).or_default() += &format!(
+                "  {} SELECT {}, name FROM (SELECT {name} AS name{from}) WHERE name IS NOT NULL{condition};\n",
+                database.names.append(),
+                template.id.0
+            );
+        };
+        append("AFTER INSERT", &new, "", "");
+        append("AFTER DELETE", &old, "", "");
+        append("AFTER UPDATE", &old, "", "");
+        if template.is_constant() {
+            continue;
+        }
+        let differs = format!(" AND name IS NOT {old}");
+        append("AFTER UPDATE", &new, "", &differs);
+        for conflict in &conflicts {
+            let from = format!(" FROM {} WHERE {conflict}", table.sql);
+            append("BEFORE INSERT", &other, &from, "");
+            append("BEFORE UPDATE", &other, &from, &differs);
+        }
+    }
+    let triggers = bodies.into_iter().map(|(event, body)| {
+        let name = database.names.hashed(&format!("{event} {}", table.rule.name)) + "_trigger";
+        let sql =
+            format!("CREATE TRIGGER {} {event} ON {} BEGIN\n{body}END", quoted(&name), table.sql);
+        (name, sql)
+    });
+    Ok(triggers.collect())
+}
+
+async fn installed_triggers(database: &Database) -> Result<Triggers> {
+    let pattern = format!("{}_{}_trigger", database.names.base, "[0-9a-f]".repeat(8));
+    let sql = format!(
+        "SELECT name, sql FROM sqlite_master WHERE type = 'trigger' AND name GLOB '{pattern}'"
+    );
+    Ok(database
+        .fetch(&sql)
+        .await?
+        .iter()
+        .map(|row| (row.text(0).to_owned(), row.text(1).to_owned()))
+        .collect())
+}
+
+pub(super) async fn faults(database: &Database, table: &Table<'_>) -> Result<Vec<String>> {
+    Ok(differences(&needed_triggers(database, table).await?, &installed_triggers(database).await?))
+}
+
+/// A migration may have indented the lines.
+fn differences(needed: &Triggers, installed: &Triggers) -> Vec<String> {
+    let differences = needed.iter().filter_map(|(name, sql)| match installed.get(name) {
+        None => Some(format!("the trigger {name} is missing")),
+        Some(found) if found.lines().map(str::trim).eq(sql.lines().map(str::trim)) => None,
+        Some(_) => Some(format!("the trigger {name} is outdated")),
+    });
+    differences.collect()
+}
+
+/// A script that replaces all triggers.
+pub(super) async fn install(
+    database: &Database,
+    file: &File,
+    tables: &[Table<'_>],
+) -> Result<String> {
+    script(database, file, tables, &Triggers::new()).await
+}
+
+/// A script that leaves correct triggers, and so the cached values of their tables, as they are.
+pub(super) async fn repair(
+    database: &Database,
+    file: &File,
+    tables: &[Table<'_>],
+) -> Result<String> {
+    script(database, file, tables, &installed_triggers(database).await?).await
+}
+
+async fn script(
+    database: &Database,
+    file: &File,
+    tables: &[Table<'_>],
+    reusable: &Triggers,
+) -> Result<String> {
+    let names = &database.names;
+    // Without AUTOINCREMENT, ids are reused, and a second relay could delete an entry that it has not read.
+    let mut script = format!(
+        "CREATE TABLE IF NOT EXISTS {} (
+  id INTEGER PRIMARY KEY AUTOINCREMENT,
+  template INTEGER NOT NULL DEFAULT 0,
+  created REAL NOT NULL DEFAULT ({}),
+  name TEXT NOT NULL);
+{}
+",
+        names.entries,
+        names.dialect.now(),
+        names.create_templates()
+    );
+    let mut obsolete = installed_triggers(database).await?;
+    for table in tables {
+        let needed = needed_triggers(database, table).await?;
+        obsolete.retain(|name, _| !needed.contains_key(name));
+        if !differences(&needed, reusable).is_empty() {
+            // SQLite accepts a trigger with an unknown column, and then rejects each write.
+            let expressions =
+                table.rule.templates.iter().map(|it| names.dialect.expression(it, "r"));
+            script +=
+                &format!("SELECT {} FROM {} AS r LIMIT 0;\n", join(expressions, ", "), table.sql);
+            script += &drop_all(&needed);
+            script.extend(needed.values().map(|sql| format!("{sql};\n")));
+            script += &(names.append_reset(table.rule, &names.was_installed()) + "\n");
+        }
+    }
+    Ok(script + &drop_all(&obsolete) + &names.record_templates(file))
+}
+
+pub(super) async fn drop_triggers(database: &Database) -> Result<String> {
+    Ok(drop_all(&installed_triggers(database).await?))
+}
+
+fn drop_all(triggers: &Triggers) -> String {
+    join(triggers.keys().map(|name| format!("DROP TRIGGER IF EXISTS {};\n", quoted(name))), "")
+}

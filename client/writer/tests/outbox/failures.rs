@@ -1,0 +1,68 @@
+//! Late commits, foreign entries, and servers that fail.
+
+use scatterhoard_launch::{Signal, wait_until};
+
+use crate::site::{BY_ID, OUTBOX, POSTS, Site, TIMEOUT, insert_posts, send, wait_for_page};
+
+#[test]
+fn a_commit_between_a_reset_and_its_deletion_keeps_its_entry() {
+    let site = Site::postgres();
+    site.sql("CREATE TABLE posts (id integer)");
+    site.install(BY_ID);
+    site.sql(&insert_posts(2, 55_000));
+    let mut late = site.session("BEGIN; INSERT INTO posts VALUES (1);");
+    site.sql(&insert_posts(55_001, 110_000));
+    // The deletion of the first page waits for this lock.
+    let mut lock = site.session(&format!("BEGIN; SELECT FROM {OUTBOX} WHERE id = 1 FOR UPDATE;"));
+    site.cache(&["post:1"]);
+    let _relay = site.relay();
+    site.wait_until_removed("post:1");
+    site.cache(&["post:1"]);
+    send(&mut late, "COMMIT;");
+    send(&mut lock, "COMMIT;");
+    site.wait_until_removed("post:1");
+
+    send(&mut late, "BEGIN; INSERT INTO posts VALUES (1);");
+    site.check("INSERT INTO posts VALUES (2)", &["post:2"], &["post:1"]);
+    send(&mut late, "COMMIT;");
+    site.wait_until_removed("post:1");
+}
+
+#[test]
+fn entries_outside_of_the_templates_are_discarded_and_reported() {
+    let site = Site::sqlite();
+    site.sql(POSTS);
+    site.install(BY_ID);
+    let relay = site.relay();
+    let foreign = format!(
+        "INSERT INTO {OUTBOX} (template, name) SELECT id, 'jobs' FROM scatterhoard_templates_cache;
+        INSERT INTO {OUTBOX} (name) VALUES ('jobs'), (''); DELETE FROM posts"
+    );
+    site.check(&foreign, &["post:1"], &["jobs"]);
+    wait_for_page(&relay, "/metrics", 200, "discarded_total{outbox=\"cache\"} 4\n");
+    wait_until("a warning", TIMEOUT, || relay.log().contains("discarded entries"));
+}
+
+#[test]
+fn entries_wait_for_a_hanging_node_and_a_killed_database() {
+    let mut site = Site::postgres();
+    site.sql(POSTS);
+    site.install(BY_ID);
+    let relay = site.relay();
+    site.cache(&["post:1"]);
+    site.node.signal(Signal::STOP).unwrap();
+    site.sql(&format!(
+        "UPDATE posts SET likes = 1; UPDATE {OUTBOX} SET created = now() - interval '1000 s'"
+    ));
+    site.fails("status", "older than a minute");
+    wait_for_page(&relay, "/metrics", 200, "lag_seconds{outbox=\"cache\"} 10");
+    wait_for_page(&relay, "/ready", 503, "cannot be relayed");
+    assert_eq!(site.count(OUTBOX), 3);
+    site.postgres.as_mut().unwrap().kill();
+    site.node.signal(Signal::CONT).unwrap();
+    wait_for_page(&relay, "/ready", 503, "cannot be read");
+    site.postgres.as_mut().unwrap().start_again();
+    site.wait_until_removed("post:1");
+    wait_for_page(&relay, "/ready", 200, "ok");
+    site.check("UPDATE posts SET likes = 2", &["post:1"], &[]);
+}

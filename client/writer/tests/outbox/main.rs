@@ -1,0 +1,8 @@
+//! The outbox, with the real program, a node, and both databases.
+
+mod failures;
+mod files;
+mod postgres;
+mod rows;
+mod site;
+mod sqlite;

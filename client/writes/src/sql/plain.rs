@@ -1,0 +1,72 @@
+//! Plain SQL over the connections of a sink, for the outbox of `hoard-writer`.
+
+use scatterhoard_pending::Value;
+
+use super::database::{Database, Failure};
+use super::dialect::Dialect;
+use super::render::Rendered;
+use super::session::Session;
+use super::statement_error::StatementError;
+use super::{AnyDatabase, SqlOptions, SqlSink, with_database};
+use crate::Reason;
+
+/// A database without the tables of a sink. Each call is one transaction. Not a stable interface.
+#[derive(Debug)]
+pub struct PlainSql(SqlSink);
+
+impl PlainSql {
+    /// As [`SqlSink::connect`], but it creates nothing.
+    pub async fn connect(url: &str, options: SqlOptions) -> Result<Self, Reason> {
+        Ok(Self(SqlSink::open(url).await?.with_options(options).await?))
+    }
+
+    /// Returns rows of 64-bit integers, texts and bytes.
+    pub async fn fetch(&self, sql: &str) -> Result<Vec<Vec<Value>>, Reason> {
+        with_database!(self.0, database => database.fetch_plain(sql).await)
+    }
+
+    /// Executes one or more statements.
+    pub async fn execute(&self, sql: &str) -> Result<(), Reason> {
+        with_database!(self.0, database => database.execute_plain(sql).await)
+    }
+}
+
+impl<D: Dialect> Database<D> {
+    async fn fetch_plain(&self, sql: &str) -> Result<Vec<Vec<Value>>, Reason> {
+        let mut guard = self.acquire().await?;
+        let result = async {
+            let begin = read_committed::<D>(D::BEGIN_READ) + D::WAIT_LONGER;
+            let mut session =
+                Session::<D>::begin(&mut guard.connection, &self.catalog, &begin).await?;
+            let statement = Rendered { sql: sql.to_owned(), values: Vec::new() };
+            let rows = D::fetch(session.connection(), statement)
+                .await
+                .map_err(StatementError::new::<D>)?;
+            session.commit().await?;
+            Ok(rows)
+        };
+        let result = result.await;
+        guard.finish(result).map_err(Failure::into_reason)
+    }
+
+    async fn execute_plain(&self, sql: &str) -> Result<(), Reason> {
+        let mut guard = self.acquire().await?;
+        let result = async {
+            let begin = read_committed::<D>(D::BEGIN);
+            let mut session =
+                Session::<D>::begin(&mut guard.connection, &self.catalog, &begin).await?;
+            D::execute_text(session.connection(), sql).await.map_err(StatementError::new::<D>)?;
+            session.commit().await.map(drop).map_err(Failure::of_commit)
+        };
+        let result = result.await;
+        guard.finish(result).map_err(Failure::into_reason)
+    }
+}
+
+/// Under a stricter default, these transactions could abort those of the application.
+fn read_committed<D: Dialect>(begin: &str) -> String {
+    match D::IS_REMOTE {
+        true => begin.replacen("BEGIN", "BEGIN ISOLATION LEVEL READ COMMITTED", 1),
+        false => begin.to_owned(),
+    }
+}
