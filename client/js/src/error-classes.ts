@@ -1,4 +1,4 @@
-/** Errors of a cache. Each states the effect on data. Import them from `errors.ts`. */
+/** Errors of caches and queues. Each states the effect on data. Import them from `errors.ts`. */
 
 /** Base of all errors of this package. Invalid arguments cause a `TypeError` or `RangeError` instead. */
 export class CacheError extends Error {
@@ -22,7 +22,7 @@ export class InDoubt extends Unavailable {
 
 /** No effect: the server rejected the command. */
 export class Refused extends CacheError {
-  override readonly name: "Refused" | "PermissionDenied" = "Refused";
+  override readonly name: "Refused" | "PermissionDenied" | "Full" = "Refused";
 }
 
 /** No effect: the user may not use the command or the key. */
@@ -38,4 +38,23 @@ export class WrongServer extends CacheError {
 /** The loader was not called: the cluster is unavailable, and too many other loaders are running. */
 export class Overloaded extends CacheError {
   override readonly name = "Overloaded";
+}
+
+/** No effect: the bucket of the row is full, until a worker has written it. */
+export class Full extends Refused {
+  override readonly name = "Full";
+}
+
+/** A wait has timed out. The operations stay in the queue. */
+export class NotWritten extends CacheError {
+  override readonly name = "NotWritten";
+}
+
+/** The queue is written, except for `count` rows that the database has rejected, at any time. */
+export class DeadLetters extends CacheError {
+  override readonly name = "DeadLetters";
+
+  constructor(readonly count: number) {
+    super(`the queue has dead letters (${count}): see \`hoard queues dead-letters\``);
+  }
 }

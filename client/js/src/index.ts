@@ -7,3 +7,6 @@ export type { SetOptions } from "./lifetime.js";
 export type { CacheOptions } from "./settings.js";
 export type { Stats } from "./stats.js";
 export type { CustomType } from "./values/types.js";
+export { type KeyType, type KeyValue, type Row, Table } from "./writes/rows.js";
+export { Json } from "./writes/sql-values.js";
+export { type Selected, type WriteOptions, Writes, type WritesOptions } from "./writes/writes.js";

@@ -57,7 +57,7 @@ const NUMBERS = {
 type NumberOption = keyof typeof NUMBERS;
 
 /** Calls that cannot fall back to a loader wait for this many timeouts. */
-const PATIENT_TIMEOUTS = 5;
+export const PATIENT_TIMEOUTS = 5;
 
 export interface Settings extends Record<NumberOption, number> {
   addresses: Address[];

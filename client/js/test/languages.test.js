@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { encodeKey, slotOf } from "../dist/esm/keys.js";
 import { decode, encode, hasStamp } from "../dist/esm/values/format.js";
-import { never, open, run } from "./support/caches.js";
+import { never, open, run, runPython } from "./support/caches.js";
 import { Node, PORT, ROOT, until } from "./support/servers.js";
 
 const node = await new Node(0).ready();
@@ -69,8 +69,7 @@ cache = scatterhoard.Cache("${node.url}", "${cache.name}", timeout=90)
 value = cache.get("js")
 assert type(value["id"]) is int and value["times"][2] == datetime.datetime.fromtimestamp(1.5, datetime.UTC)
 cache.set(("py", 1), value | {"enum": http.HTTPMethod.GET}, soft_ttl=500, tags=["b", "a"])`;
-  const python = process.env.HOARD_TEST_PYTHON ?? `${ROOT}/target/python-client/venv/bin/python`;
-  await run(python, ["-B", "-c", program], { env: { PYTHONPATH: `${ROOT}/client/python/src` } });
+  await runPython(program);
   assert.deepEqual(await cache.getOrLoad(["py", 1], never), {
     ...common,
     set: [1],

@@ -22,7 +22,7 @@ export interface Address {
 export function parseAddresses(urls: string | readonly string[]): Address[] {
   const addresses = [urls].flat().map(parseAddress);
   if (new Set(addresses.map((it) => it.database)).size !== 1) {
-    throw new TypeError("a cache needs at least one URL, and the same database in all");
+    throw new TypeError("`urls` needs at least one URL, and the same database in all");
   }
   if (addresses.length > 1 && addresses.some((it) => it.scheme === "memory")) {
     throw new TypeError("memory:// must be the only URL of a cache");

@@ -22,6 +22,10 @@ export interface SendOptions extends Pick<Request, "onReply" | "onLateReply"> {
   ignoresBreaker?: boolean;
 }
 
+export function* retryPauses(): Generator<number> {
+  for (let pauseMs = RETRY_MS_MIN; ; pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)) yield pauseMs;
+}
+
 export class Client {
   private failuresCount = 0;
   private pausedUntil = 0;
@@ -68,13 +72,9 @@ export class Client {
 
   /** Replaces the errors of this class in `replies`, until the deadline. */
   private async retry(request: Request, replies: Reply[], Retried: typeof Unavailable): Promise<void> {
-    for (
-      let pauseMs = RETRY_MS_MIN;
-      now() + pauseMs < request.deadline;
-      pauseMs = Math.min(2 * pauseMs, RETRY_MS_MAX)
-    ) {
+    for (const pauseMs of retryPauses()) {
       const failed = [...replies.keys()].filter((index) => replies[index] instanceof Retried);
-      if (failed.length === 0) return;
+      if (failed.length === 0 || now() + pauseMs >= request.deadline) return;
       await sleep(pauseMs);
       if (!this.isOpen) return;
       const commands = failed.map((index) => request.commands[index]!);

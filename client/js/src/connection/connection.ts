@@ -8,7 +8,7 @@
  */
 import type { Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import { type CacheError, InDoubt, type Unavailable } from "../errors.js";
+import { type CacheError, InDoubt, NotDone, type Unavailable } from "../errors.js";
 import { messageOf } from "../log.js";
 import { now, startTimer } from "../runtime.js";
 import { type Address, openSocket } from "./address.js";
@@ -23,6 +23,10 @@ export interface Request {
   commands: readonly Command[];
   /** It is extended while the node sends replies. Otherwise a burst of calls would look like an outage. */
   deadline: number;
+  /** The time for which the command may block. It does not count as silence. */
+  blocksMs?: number;
+  /** Runs right before the sending, with no code of the application in between. False gives `NotDone`. */
+  mayBeSent?: () => boolean;
   /** Runs before any later reply or push is processed. `sentAt` is not later than the sending of the command. */
   onReply?: (command: Command, reply: Reply, sentAt: number) => void;
   /** Receives the replies that arrive after a timeout. */
@@ -56,7 +60,7 @@ export class Connection {
   private readonly label: string;
   private oldest?: InFlight;
   private newest?: InFlight;
-  private unsent: (string | Buffer)[] = [];
+  private unsent: InFlight[] = [];
   private timer?: NodeJS.Timeout;
   private silentTicks = 0;
 
@@ -91,14 +95,9 @@ export class Connection {
   exchange(request: Request): Promise<Reply[]> {
     return new Promise((resolve) => {
       const entry: InFlight = { request, sentAt: now(), replies: [], ticksAfterDeadline: 0, resolve, next: undefined };
-      if (this.error) return fail(entry, this.error);
-      if (this.newest) this.newest.next = entry;
-      else this.oldest = entry;
-      this.newest = entry;
       // A promise, because fake timers include `nextTick`.
       if (this.unsent.length === 0) void Promise.resolve().then(() => this.flush());
-      for (const command of request.commands) appendCommand(this.unsent, command);
-      this.timer ??= startTimer(this.timeoutMs / TICKS_PER_TIMEOUT, () => this.tick());
+      this.unsent.push(entry);
     });
   }
 
@@ -114,9 +113,20 @@ export class Connection {
   }
 
   private flush(): void {
-    const pieces = this.unsent;
+    const pieces: (string | Buffer)[] = [];
+    for (const entry of this.unsent) {
+      if (this.error || entry.request.mayBeSent?.() === false) {
+        fail(entry, new NotDone(this.error?.message ?? "the time for the command has ended"));
+        continue;
+      }
+      if (this.newest) this.newest.next = entry;
+      else this.oldest = entry;
+      this.newest = entry;
+      for (const command of entry.request.commands) appendCommand(pieces, command);
+    }
     this.unsent = [];
-    if (this.error) return;
+    if (pieces.length === 0) return;
+    this.timer ??= startTimer(this.timeoutMs / TICKS_PER_TIMEOUT, () => this.tick());
     if (pieces.length > 1) this.socket.cork();
     for (const piece of pieces) this.socket.write(piece, "latin1");
     this.socket.uncork();
@@ -143,8 +153,9 @@ export class Connection {
       this.timer = undefined;
       return;
     }
-    if (++this.silentTicks > SILENT_TICKS_MAX) return this.close("no response");
     const time = now();
+    if (time < this.oldest.sentAt + (this.oldest.request.blocksMs ?? 0)) this.silentTicks = 0;
+    if (++this.silentTicks > SILENT_TICKS_MAX) return this.close("no response");
     for (let entry: InFlight | undefined = this.oldest; entry; entry = entry.next) {
       if (!entry.resolve || time < entry.request.deadline) continue;
       if (this.silentTicks >= TICKS_PER_TIMEOUT || ++entry.ticksAfterDeadline > SILENT_TICKS_MAX) {

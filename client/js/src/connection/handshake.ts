@@ -57,6 +57,6 @@ async function prepare(connection: Connection, address: Address, route: Route): 
   throwErrors(replies);
 }
 
-function isUnknownCommand(reply: Reply | undefined): boolean {
+export function isUnknownCommand(reply: Reply | undefined): boolean {
   return reply instanceof CacheError && reply.message.includes("unknown command");
 }

@@ -1,5 +1,5 @@
 /** RESP3, as far as a cache needs it. */
-import { CacheError, InDoubt, NotDone, PermissionDenied, Refused } from "../errors.js";
+import { CacheError, Full, InDoubt, NotDone, PermissionDenied, Refused } from "../errors.js";
 import { decodeText } from "../short-text.js";
 
 /** Strings have one character per byte. */
@@ -46,6 +46,11 @@ export function throwErrors(replies: Reply[]): Reply[] {
 /** Returns true for the refusal of an argument above `--max-value`. The node then executes no later command. */
 export function isTooLarge(reply: Reply | undefined): reply is Refused {
   return reply instanceof Refused && reply.message.startsWith("ERR Protocol error: invalid bulk length");
+}
+
+/** Returns the error code of a refusal, such as `ERR`. Other replies give the empty string. */
+export function refusalCodeOf(reply: Reply): string {
+  return reply instanceof Refused ? reply.message.split(" ", 1).join() : "";
 }
 
 /** Returns the bytes of the longest argument. */
@@ -153,6 +158,7 @@ function integerOf(data: Buffer, start: number, end: number): number {
 
 function errorOf(text: string): CacheError {
   if (text.startsWith("INDOUBT")) return new InDoubt(text);
+  if (/^FULL\b/.test(text)) return new Full(text);
   if (TRANSIENT_ERROR.test(text)) return new NotDone(text);
   return text.startsWith("NOPERM") ? new PermissionDenied(text) : new Refused(text);
 }

@@ -5,6 +5,8 @@ type Release = () => void;
 /** Limits concurrent work. Waiting callers get their permits in the order of arrival. */
 export class Semaphore {
   private readonly waiting = new Set<() => void>();
+  /** A new iterator would pass all deleted entries, which makes a long queue quadratic. This one must never end. */
+  private readonly turns = this.waiting.values();
   private readonly holders = new Set<Release>();
 
   /** Work loses its permit after `holdMs`, because it may never end. */
@@ -18,7 +20,7 @@ export class Semaphore {
     if (this.holders.size >= this.permitsCount) return undefined;
     const release = () => {
       timer.close();
-      if (this.holders.delete(release)) this.waiting.values().next().value?.();
+      if (this.holders.delete(release) && this.waiting.size > 0) this.turns.next().value?.();
     };
     const timer = startTimer(this.holdMs, release);
     this.holders.add(release);

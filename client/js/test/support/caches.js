@@ -49,6 +49,12 @@ export async function run(program, args, options) {
   return stdout.trim();
 }
 
+/** The same for code that uses the Python package. */
+export function runPython(program) {
+  const python = process.env.HOARD_TEST_PYTHON ?? `${ROOT}/target/python-client/venv/bin/python`;
+  return run(python, ["-B", "-c", program], { env: { PYTHONPATH: `${ROOT}/client/python/src` } });
+}
+
 /** Returns the arguments of Node.js for a script that has a `cache`. */
 export function scriptWith(options, body) {
   const all = JSON.stringify({ timeoutMs: PATIENCE_MS, leaseMs: 600_000, ...options });

@@ -108,7 +108,7 @@ export class Relay {
       if (this.#mode === "cut") return client.destroy();
       const server = net.connect({ host: "127.0.0.1", port: node.port, noDelay: true });
       this.#forward(client, server);
-      this.#forward(server, client);
+      this.#forward(server, client, { hasReplies: true });
     };
     net
       .createServer({ noDelay: true }, accept)
@@ -119,6 +119,15 @@ export class Relay {
   /** Holds all bytes until `heal`. */
   silence() {
     this.#mode = "silent";
+  }
+
+  get isHolding() {
+    return this.#held.length > 0;
+  }
+
+  /** Forwards only the commands, until `heal`. */
+  loseReplies() {
+    this.#mode = "losing";
   }
 
   /** Closes all connections, and new ones until `heal`. */
@@ -137,9 +146,11 @@ export class Relay {
     for (const send of this.#held.splice(0)) send();
   }
 
-  #forward(origin, target) {
+  #forward(origin, target, { hasReplies } = {}) {
     this.#sockets.add(origin.unref());
     origin.on("data", (data) => {
+      if (this.#mode === "losing" && hasReplies) return;
+      if (hasReplies) this.lastReplies = data;
       if (this.#mode === "silent") this.#held.push(() => target.write(data));
       else if (this.#mode === "isolated") origin.write("-CLUSTERDOWN no leader\r\n");
       else target.write(data);

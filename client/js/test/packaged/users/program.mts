@@ -1,5 +1,5 @@
 import { Keyv } from "keyv";
-import { Cache, KeyvScatterhoard } from "scatterhoard";
+import { Cache, Json, KeyvScatterhoard, Table, Writes } from "scatterhoard";
 
 async function main() {
   const options = { urls: process.env.SCATTERHOARD_URL!, name: "typed", timeoutMs: 90_000 };
@@ -12,6 +12,8 @@ async function main() {
   await users.set(18, 5);
   const keyv = new Keyv(new KeyvScatterhoard(options));
   await keyv.set("key", 1);
+  const post = new Table("posts", { id: "integer" }).row("17").orInsert({ meta: new Json(null) });
+  await new Writes({ urls: options.urls, timeoutMs: options.timeoutMs }).add(post, "likes", 1n);
   console.log([user.name, (await byName(process, "Ada")).name, count, await keyv.get("key")].join(" "));
 }
 
