@@ -5,6 +5,7 @@ import contextlib
 import uuid
 
 import pytest
+from postgres import Postgres
 from servers import PATIENCE, PORT, Cluster, Node, Relay, start_thread, until
 
 import scatterhoard
@@ -15,15 +16,17 @@ PATIENT = {"timeout": PATIENCE, "lease": 2 * PATIENCE}
 
 
 class Blocking:
-    """An `AsyncCache` with the methods of `Cache`."""
+    """An `AsyncCache` or `AsyncWrites` with blocking methods."""
 
     def __init__(self, cache, loop):
         self._cache, self._loop = cache, loop
-        self.stats = cache.stats
+
+    def stats(self):
+        return self._cache.stats()
 
     def __getattr__(self, name):
         def call(*args, **kwargs):
-            if name.startswith("get_or_load"):
+            if name.startswith(("get_or_load", "load")):
                 key, loader = args
                 args = key, lambda *keys: asyncio.to_thread(loader, *keys)
             method = getattr(self._cache, "aclose" if name == "close" else name)
@@ -76,7 +79,7 @@ def relay(node):
 
 @pytest.fixture
 def name():
-    return uuid.uuid4().hex[:8]
+    return "n" + uuid.uuid4().hex[:7]
 
 
 @pytest.fixture(scope="session")
@@ -108,3 +111,9 @@ def connect(request, node, name, loop):
 def cache(node, name):
     with scatterhoard.Cache(node.url(), name, near_bytes=1 << 20, **PATIENT) as cache:
         yield cache
+
+
+@pytest.fixture(scope="session")
+def postgres(tmp_path_factory):
+    with contextlib.closing(Postgres(tmp_path_factory.mktemp("postgres") / "log")) as postgres:
+        yield postgres

@@ -1,7 +1,7 @@
 """Real nodes for the tests, and relays that can cut their connections.
 
 `HOARD_BIN` is the path of `hoard`. `HOARD_TEST_PORT` is the first of ten free ports; nodes also use those that are
-1000, 2000 and 10000 higher.
+1000, 2000 and 10000 higher, and workers those that are 3000 higher.
 """
 
 import contextlib

@@ -2,7 +2,7 @@
 
 from typing import Any, assert_type
 
-from scatterhoard import AsyncCache, Cache
+from scatterhoard import AsyncCache, AsyncWrites, Cache, Table, Writes
 
 untyped = Cache("localhost", "any")
 names = Cache("localhost", "name", type=str)
@@ -53,3 +53,10 @@ async def use() -> None:
     Shop().count("1")  # type: ignore[arg-type]
     names.set(1, 2)  # type: ignore[arg-type]
     Cache("localhost", "name", near_byte=1)  # type: ignore[call-overload]
+
+
+async def write() -> None:
+    row = Table("posts", {"id": int}).row("17").or_insert(likes=0)
+    await AsyncWrites("localhost").add(row, "likes", 1)
+    AsyncWrites("localhost").add(row, "likes", 1)  # type: ignore[unused-coroutine]
+    Writes("localhost").add(row, "likes", 0.5)  # type: ignore[arg-type]

@@ -2,6 +2,8 @@
 
 import contextlib
 import os
+import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -9,6 +11,7 @@ import urllib.error
 import urllib.request
 
 import pytest
+from databases import Sqlite
 from servers import PATIENCE, PORT, ROOT, is_listening, until
 
 PACKAGE = ROOT / "client/python"
@@ -99,3 +102,25 @@ def test_a_site_under_gunicorn_survives_the_kill_of_its_node(cluster, from_wheel
                 until(lambda: cached_page() != first)
         finally:
             server.terminate()
+
+
+def test_the_django_example_shows_likes_and_changes_by_sql(from_wheel):
+    browser = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPCookieProcessor())
+
+    def page(path="", form=None):
+        with browser.open(f"http://127.0.0.1:{PORT + 6}/{path}", form, PATIENCE) as response:
+            return response.read().decode()
+
+    command = [ROOT / "examples/django/run", "--port", str(PORT + 5)]
+    with subprocess.Popen(command, env=from_wheel | {"PYTHON": sys.executable}, stdout=subprocess.PIPE) as run:
+        try:
+            *_, file, update = shlex.split(next(it for it in run.stdout if b"sqlite3" in it).decode())
+            until(lambda: len({re.search(r"run (\d+) queries", page())[1] for _ in range(2)}) == 1)
+            token = re.search(r'value="(\w+)"', page())[1]
+            assert "1 like " in page("posts/1/like", f"csrfmiddlewaretoken={token}".encode())
+            until(lambda: "1 like " in page())
+            Sqlite(file).execute(update)
+            until(lambda: "Coffee" in page())
+        finally:
+            run.terminate()
+    assert not (is_listening(PORT + 5) or is_listening(PORT + 6) or os.path.exists(file))

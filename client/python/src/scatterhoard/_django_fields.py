@@ -96,7 +96,7 @@ def as_selected(field: Field, value: Any, connection: BaseDatabaseWrapper) -> An
 
 
 def from_column(field: Field, value: Any, connection: BaseDatabaseWrapper) -> Any:
-    column = field.cached_col
+    column = field.get_col(field.model._meta.db_table)
     for converter in *connection.ops.get_db_converters(column), *column.get_db_converters(connection):
         value = converter(value, column, connection)
     return value

@@ -70,8 +70,7 @@ def encode_for_model(row: ModelRow, operation: Operation, connection: BaseDataba
     target = table_row(row, owner, connection)
     if creates:
         initial = _initial_values(row, _key_in(row, owner), values)
-        # An update follows the insertion, which already needs its values.
-        target = target.or_insert(_columns(initial if verb == "PUT" else values | initial, connection))
+        target = target.or_insert(_columns(initial, connection))
     return encode(target, operation)
 
 

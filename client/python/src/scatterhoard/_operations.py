@@ -109,7 +109,7 @@ def encode(row: Row, operation: Operation) -> Write:
             parts += _operand(operation)
         except (TypeError, ValueError) as error:
             raise named(f"column {operation.column}", error) from None
-    size_bytes = len(row.table.name) + sum(it.size_bytes + OVERHEAD_BYTES for it in (row._key, *parts))
+    size_bytes = OVERHEAD_BYTES + sum(it.size_bytes + OVERHEAD_BYTES for it in parts)
     if size_bytes > OPERATION_BYTES_MAX:
         raise ValueError(f"an operation on {row.table.name} has {size_bytes} bytes; the limit is {OPERATION_BYTES_MAX}")
     return Write(name, tuple(it.json for it in parts))

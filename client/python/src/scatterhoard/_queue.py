@@ -7,7 +7,6 @@ channel awaits the outstanding reply first, and a higher number can only prevent
 
 import functools
 import itertools
-import json
 import math
 import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -36,6 +35,9 @@ CONCURRENT_WRITES_MAX = 64
 LOAD_ATTEMPTS_MAX = 10
 # A longer wait is repeated, so that a silent node does not block it forever.
 WAIT_SECONDS_MAX = 600.0
+# Operations can only replace longer texts and bytes, unless they are documents. A selected row has at most 1 MiB.
+SELECTED_LENGTH_MAX = 4096
+PLACEHOLDER = b'"<%b>"' % os.urandom(16).hex().encode()
 
 
 class Sender(NamedTuple):
@@ -190,9 +192,12 @@ def _selection(result: Any) -> tuple[dict[str, Any] | None, int]:
 
 
 def _encode_selected(value: object) -> bytes:
-    """A row may have values that cannot be written. They come back unchanged."""
+    """A placeholder stands for a large value, or one that cannot be written."""
+    is_large = isinstance(value, str | bytes | memoryview) and len(value) > SELECTED_LENGTH_MAX
+    if is_large and not (isinstance(value, str) and value.lstrip().startswith(("[", "{"))):
+        return PLACEHOLDER
     try:
         return encode_value(value).json
     except (TypeError, ValueError) as error:
         raise_interruption(error)
-        return json.dumps(f"<{type(value).__name__}>").encode()
+        return PLACEHOLDER

@@ -19,6 +19,8 @@ KEY_TYPES = tuple(map(real_class, (bool, int, str, bytes, UUID, Decimal, dt.date
 # Limits of the server.
 KEY_COLUMNS_MAX = 16
 ROW_BYTES_MAX = 2048
+# An upper bound for the type and the lengths of a key column.
+KEY_OVERHEAD_BYTES = 16
 
 
 class Table:
@@ -48,7 +50,7 @@ class Table:
         if given.keys() != self.key.keys() or len(values) + len(by_column) != len(given):
             raise TypeError(f"a row of {self.name} needs one value for each of: {', '.join(self.key)}")
         key = {name: _key(f"key {self.name}.{name}", given[name], kind) for name, kind in self.key.items()}
-        encoded = encode_columns({name: _shortest(value) for name, value in key.items()})
+        encoded = encode_columns({name: _shortest(value) for name, value in key.items()}, KEY_OVERHEAD_BYTES)
         if len(self.name) + encoded.size_bytes > ROW_BYTES_MAX:
             raise ValueError(f"a key of {self.name} exceeds {ROW_BYTES_MAX} bytes, with the names")
         return Row(self, key, encoded)

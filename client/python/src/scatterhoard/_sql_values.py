@@ -23,8 +23,8 @@ from ._interruption import raise_interruption
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}")
 # The server allows 100 levels, of which the command or the column takes up to two.
 DEPTH_MAX = 98
-# An upper bound for the type and the lengths that the server stores with a value.
-OVERHEAD_BYTES = 12
+# The server counts up to this memory for a column or member, beside its name and value.
+OVERHEAD_BYTES = 88
 # A decimal with more zeros keeps its exponent: "1e999999999" would fill the memory.
 ZEROS_MAX = 1000
 EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
@@ -58,7 +58,7 @@ class Json:
 
 def encode_name(name: str) -> bytes:
     if not isinstance(name, str):
-        raise TypeError(f"the name of a column must be a str, not {type(name).__qualname__}")
+        raise TypeError(f"a name must be a str, not {type(name).__qualname__}")
     if not NAME.fullmatch(name):
         raise ValueError(f"the name {name!r} must have 1 to 63 ASCII letters, digits or '_', and no digit first")
     return name.encode()
@@ -106,7 +106,7 @@ def encode_value(value: object) -> Encoded:
     return encode_value(_plain(value))
 
 
-def encode_columns(columns: Mapping[str, object]) -> Encoded:
+def encode_columns(columns: Mapping[str, object], overhead_bytes: int = OVERHEAD_BYTES) -> Encoded:
     members, size_bytes = [], 0
     for name, value in mapping(columns).items():
         try:
@@ -114,7 +114,7 @@ def encode_columns(columns: Mapping[str, object]) -> Encoded:
         except (TypeError, ValueError) as error:
             raise named(f"column {name}", error) from None
         members.append(b'"%b":%b' % (encode_name(name), encoded.json))
-        size_bytes += len(name) + encoded.size_bytes + OVERHEAD_BYTES
+        size_bytes += len(name) + encoded.size_bytes + overhead_bytes
     return Encoded(b"{%b}" % b",".join(members), size_bytes)
 
 

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import math
-import re
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Self, TypeAlias
@@ -16,7 +15,7 @@ from ._queue import Loaded, Queue
 from ._rows import Row, convert, key_type
 from ._runtime import Runtime, process_identity
 from ._settings import Route, Seconds, _seconds
-from ._sql_values import Json
+from ._sql_values import Json, encode_name
 from ._threads import Threads, depth, run
 
 # The columns of a row, if it exists, and the receipt of its bucket, if there is one.
@@ -25,12 +24,10 @@ Selected: TypeAlias = tuple[Mapping[str, Any] | None, int | None]
 
 class _Client:
     def __init__(self, urls: str | Sequence[str], queue: str = "default", *, timeout: Seconds = 1) -> None:
-        if not (isinstance(queue, str) and re.fullmatch(r"[A-Za-z0-9_.-]{1,64}", queue)):
-            raise ValueError(f"the queue {queue!r} must have 1 to 64 ASCII letters, digits, '_', '-' or '.'")
         addresses = [Address.parse(url) for url in ([urls] if isinstance(urls, str) else urls)]
         if len({address.database for address in addresses}) != 1:
             raise ValueError("a queue needs at least one address, and the same database in all")
-        self._name = queue
+        self._name = encode_name(queue)
         self._route = Route(addresses, _seconds("timeout", timeout), is_tracked=False)
         # A child keeps those of its parent untouched: closing them could disturb the parent's sockets.
         self._queues_by_process: dict[tuple[int, int], dict[Any, Queue]] = {}
@@ -39,14 +36,14 @@ class _Client:
         return vars(self) | {"_queues_by_process": {}}
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} {self._name}>"
+        return f"<{type(self).__name__} {self._name.decode()}>"
 
     def _queues(self) -> dict[Any, Queue]:
         """By the scope of their runtime."""
         return self._queues_by_process.setdefault(process_identity(), {})
 
     def _add_queue(self, runtime: Runtime) -> Queue:
-        return self._queues().setdefault(runtime.scope, Queue(self._name.encode(), self._route, runtime))
+        return self._queues().setdefault(runtime.scope, Queue(self._name, self._route, runtime))
 
 
 class Writes(_Client, Operations[Row, None]):
@@ -70,7 +67,7 @@ class Writes(_Client, Operations[Row, None]):
         ?`, both from **one** statement. It may be called again. It must select all columns that have operations.
 
         A changed column gets the type of its selected value. Without one, decimals, UUIDs, dates and times without a
-        zone are texts. A row that is not yet created lacks the defaults of its table.
+        zone are texts. A row that is not yet created lacks the defaults of its table. Its documents may have 1 MiB.
         """
         return _columns(row, run(self._queue().load(row, select)))
 

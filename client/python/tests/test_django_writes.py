@@ -1,0 +1,223 @@
+"""`Writes` for Django's models, on SQLite and PostgreSQL."""
+
+import asyncio
+import contextlib
+from datetime import date, time, timedelta
+from decimal import Decimal
+from types import SimpleNamespace
+
+import pytest
+from asgiref.sync import async_to_sync
+from blog_models import Author, Daily, Draft, Hourly, Offer, Post, Video
+from databases import Sqlite, working
+from django.core.exceptions import SynchronousOnlyOperation
+from django.db import connections, transaction
+from django.db.models import F
+from django.test import override_settings
+from django.utils.functional import SimpleLazyObject
+from servers import PATIENCE, PORT
+from test_writes import NOON, example
+
+from scatterhoard import NotDone
+from scatterhoard.django import AsyncWrites, Writes
+
+
+@pytest.fixture(scope="module", params=["default", "postgres"])
+def alias(request, node, tmp_path_factory):
+    folder, connection = tmp_path_factory.mktemp("django"), connections[request.param]
+    models = [Author, Post, Video, Daily, Hourly]
+    if connection.vendor == "sqlite":
+        database = Sqlite(folder / "app.db")
+        connection.settings_dict.update(NAME=database.file, OPTIONS={"timeout": PATIENCE})
+    else:
+        database = request.getfixturevalue("postgres")
+        connection.settings_dict.update(NAME="postgres", USER="app", HOST=database.url.partition("host=")[2])
+        models.append(Offer)
+    with connection.schema_editor() as editor:
+        for model in models:
+            editor.create_model(model)
+    tables = [model._meta.db_table.strip('"') for model in models]
+    with working(database, [node.url(2)], f"django_{request.param}", tables, folder), contextlib.closing(connection):
+        yield request.param
+
+
+@pytest.fixture
+def writes(node, alias):
+    return Writes(node.url(2), f"django_{alias}", using=alias, timeout=PATIENCE)
+
+
+@pytest.fixture
+def unwritten(node, alias, name):
+    """A queue without a worker."""
+    return Writes(node.url(2), name, using=alias, timeout=PATIENCE)
+
+
+@pytest.fixture
+def post(alias):
+    return Post.objects.using(alias).create(author=Author.objects.using(alias).create())
+
+
+def written(writes, instance):
+    writes.wait_until_written(PATIENCE)
+    return type(instance).objects.using(instance._state.db).values().get(pk=instance.pk)
+
+
+def test_tables_columns_and_keys_are_those_of_the_model(writes, unwritten, alias, post):
+    video = Video.objects.using(alias).create()
+    draft = Draft.objects.using(alias).only("title").get(pk=video.pk)
+    for queue in unwritten, writes:
+        for row in video, draft, SimpleLazyObject(lambda: video), queue.row(Video, pk=str(video.pk)):
+            queue.add(row, "likes", 1)
+        queue.add(queue.row(Video, id=video.pk), "plays", 7)
+        queue.add(post.author, "fans", 1)
+        queue.add(queue.row(Author, pk=str(post.author_id).upper()), "fans", 1)
+        loaded = queue.load(video)
+        assert (loaded["likes"], loaded["plays"], queue.load(post.author)["fans"]) == (4, 7, 2)
+    assert written(writes, video) == loaded
+    assert written(writes, post.author)["fans"] == 2
+
+
+def test_values_are_stored_and_loaded_as_django_does(writes, unwritten, alias, post):
+    values = {"author": Author.objects.using(alias).create(), "title": "ü'%s", "seen": {"ü": 1, "a": [None]}}
+    values |= {"tags": "text", "price": Decimal("19.90"), "at": NOON, "day": "2026-01-31", "hour": time(1, 2, 3, 4)}
+    values |= {"span": timedelta(-1, 2, 3), "data": b"\0\xff", "address": "::1", "ratio": 0.1, "is_public": True}
+    expected = written(writes, Post.objects.using(alias).create(**values)) | {"id": post.pk}
+    unwritten.update(post, values)
+    assert unwritten.load(post) == expected
+    writes.update(post, values)
+    assert written(writes, post) == writes.load(post) == expected
+    assert Post.objects.using(alias).filter(**values).count() == 2
+
+
+def test_operations_on_fields(writes, unwritten, alias, post):
+    Post.objects.using(alias).filter(pk=post.pk).update(likes=9, price="1.25")
+    expected = {"likes": 0, "price": Decimal("3.25"), "tags": ["P1DT00H00M00S"], "seen": {"a": 1}}
+    for queue in unwritten, writes:
+        queue.clear(post, "likes")
+        queue.add(post, "price", 2)
+        queue.push(post, "tags", timedelta(1))
+        queue.merge(post, "seen", {"a": 1, "b": 2})
+        queue.remove_member(post, "seen", "b")
+        assert expected.items() <= queue.load(post).items()
+    assert expected.items() <= written(writes, post).items()
+    if alias == "postgres":
+        offer = Offer.objects.using(alias).create(labels=["a"])
+        for queue in unwritten, writes:
+            queue.update(offer, {"prices": [Decimal("1.10"), None]})
+            queue.push(offer, "labels", 'b,"')
+            assert queue.load(offer) == {"id": offer.pk, "prices": [Decimal("1.10"), None], "labels": ["a", 'b,"']}
+        assert written(writes, offer) == writes.load(offer)
+
+
+def test_a_counter_creates_its_row_with_the_defaults_of_the_model(writes, unwritten, alias, post):
+    for queue in unwritten, writes:
+        for key in [{"post": post, "day": date(2026, 1, 31)}, {"day": "2026-01-31", "post_id": str(post.pk)}] * 2:
+            queue.add(daily := queue.row(Daily, **key).or_insert(), "views", 1)
+            queue.add(hourly := queue.row(Hourly, pk=(post.author_id, NOON)).or_insert(views=10), "views", 1)
+            writes.wait_until_written(PATIENCE)
+        assert {"views": 4, "shares": 5, "day": date(2026, 1, 31)}.items() <= queue.load(daily).items()
+        assert queue.load(hourly) == {"author_id": post.author_id, "at": NOON, "views": 14}
+    assert (post.daily_set.get().views, post.author.hourly_set.get(at=NOON).views) == (4, 14)
+
+
+def test_a_group_creates_linked_rows_and_an_update_restores_none(writes, alias):
+    post = writes.row(Post, pk="-1")
+    daily = writes.row(Daily, post=-1, day=date.max).with_group(post)
+    writes.put(post.with_group(-1), {"likes": 3})
+    writes.update(daily.or_insert(), {"note": "a"})
+    writes.wait_until_written(PATIENCE)
+    writes.put(post.with_group(-1), {"title": "Tea"})
+    assert writes.load(daily)["note"] == "a"
+    writes.delete(daily)
+    writes.update(daily, {"note": "b"})
+    writes.wait_until_written(PATIENCE)
+    assert writes.load(daily) is None
+    assert Post.objects.using(alias).values_list("title", "likes").get(pk=-1) == ("Tea", 3)
+
+
+def test_only_committed_writes_are_sent_with_the_values_of_the_call(unwritten, alias, post):
+    with transaction.atomic(alias):
+        unwritten.update(post, {"likes": 1, "tags": (tags := ["a"])})
+        tags.append("b")
+        with contextlib.suppress(KeyError), transaction.atomic(alias):
+            unwritten.add(post, "likes", 10)
+            raise KeyError
+        assert unwritten.load(post)["likes"] == 0
+    with transaction.atomic(alias):
+        unwritten.add(post, "likes", 100)
+        transaction.set_rollback(True, alias)
+    connections[alias].close()
+    unwritten.add(post, "likes", 1000)
+    assert connections[alias].connection is None
+    assert {"likes": 1001, "tags": ["a"]}.items() <= unwritten.load(post).items()
+
+
+def test_bad_input_raises_before_the_commit(writes, alias, post):
+    calls = {
+        "Post is not saved": lambda: writes.add(Post(), "likes"),
+        "Author is not saved": lambda: writes.update(post, {"author": Author()}),
+        "cannot refer to a Post": lambda: writes.update(post, {"author": post}),
+        "no field 'like'": lambda: writes.add(post, "like"),
+        "title: it is no counter": lambda: writes.add(post, "title"),
+        "likes: it is no JSONField": lambda: writes.push(post, "likes", 1),
+        "expected an integer": lambda: writes.add(post, "likes", "1"),
+        "between 0 and": lambda: writes.set(post, "likes", -1),
+        "1.5 is not an integer": lambda: writes.update(post, {"likes": 1.5}),
+        "expressions": lambda: writes.update(post, {"likes": F("likes") + 1}),
+        "10 characters": lambda: writes.update(post, {"title": "x" * 11}),
+        "2 decimal places": lambda: writes.update(post, {"price": Decimal("0.001")}),
+        "title: it needs a value": lambda: writes.update(post, {"title": None}),
+        "views: it needs a value": lambda: writes.put(writes.row(Hourly, author=post.author, at=NOON), {}),
+        "not a valid UUID": lambda: writes.add(writes.row(Author, pk="17"), "fans"),
+        "not a unique key": lambda: writes.row(Daily, day=date.max),
+        "update each table": lambda: writes.update(writes.row(Video, pk=1), {"likes": 1, "plays": 1}),
+        "cannot create or delete": lambda: writes.delete(writes.row(Video, pk=1)),
+        "limit is 65536": lambda: writes.update(post, {"data": bytes(65536)}),
+        "NUL|round": lambda: writes.update(post, {"tags": ["\0"], "price": Decimal("12345678901234567.89")}),
+    }
+    with transaction.atomic(alias):
+        for message, call in calls.items():
+            with pytest.raises((TypeError, ValueError), match=message):
+                call()
+        assert not connections[alias].run_on_commit
+
+
+def test_a_row_of_another_database_is_refused(unwritten, alias, post):
+    post._state.db = "replica"
+    with pytest.raises(ValueError, match="using='replica'"):
+        unwritten.add(post, "likes")
+    router = SimpleNamespace(db_for_write=lambda model, **_: alias if model is Post else "users")
+    with override_settings(DATABASE_ROUTERS=[router]):
+        unwritten.add(post, "likes")
+        assert unwritten.load(post)["likes"] == 1
+        with pytest.raises(ValueError, match="using='users'"):
+            unwritten.add(unwritten.row(Author, pk=post.author_id), "fans")
+
+
+def test_an_outage_raises_after_the_commit_unless_robust(alias, post, caplog):
+    with pytest.raises(NotDone), transaction.atomic(alias):
+        for is_robust in True, False:
+            Writes(f"127.0.0.1:{PORT + 8}", using=alias, robust=is_robust, timeout=0.01).add(post, "likes")
+    assert len([it for it in caplog.records if "cannot connect" in it.getMessage()]) == 1
+
+
+def test_an_async_view_joins_the_transaction_around_it(writes, node, alias, post):
+    in_view = AsyncWrites(node.url(2), f"django_{alias}", using=alias, timeout=PATIENCE)
+
+    async def view():
+        with pytest.raises(SynchronousOnlyOperation, match="AsyncWrites"):
+            writes.add(post, "likes")
+        await in_view.add(post, "likes")
+        await in_view.wait_until_written(PATIENCE)
+        return (await in_view.load(post))["likes"]
+
+    with transaction.atomic(alias):
+        assert async_to_sync(view)() == 0
+        transaction.set_rollback(True, alias)
+    assert asyncio.run(view()) == written(writes, post)["likes"] == 1
+
+
+def test_the_example_of_the_manual_runs(writes, node, alias, post):
+    program = example("django import Writes", node.url(2), f"django_{alias}")
+    exec(program.replace('using="default"', f"using={alias!r}"), {"post": post, "Daily": Daily, "today": date.max})
+    assert written(writes, post)["likes"] == post.daily_set.get().views == 1
