@@ -209,5 +209,38 @@ restore:
   # A folder in backup.existingClaim that `helm install` restores, such as cache-scatterhoard/20260131T030000Z.
   from: ""
 
+# A Deployment of hoard-writer, which writes queues to an SQL database, and relays its outbox. From release 0.1.4.
+# With metrics.serviceMonitor, it gets a PodMonitor. The values that apply to both nodes and Jobs also apply to it.
+writer:
+  enabled: false
+  # Several pods share the work.
+  replicaCount: 1
+  # Required: a Secret with postgres://USER:PASSWORD@HOST/NAME, or that URL, for which a Secret is created.
+  database:
+    existingSecret: ""
+    key: url
+    url: ""
+  # The tables that it may change. Operations on others become dead letters.
+  tables: []
+  queues: [default]
+  # The text of the file of `hoard-writer outbox install`: --set-file writer.outbox=outbox.toml
+  outbox: ""
+  # The port, any-key or cluster, and the number of the database that the application uses.
+  clusterPort: any-key
+  clusterDatabase: 0
+  # A user of the cluster in place of `default`, and a Secret with its password in the key `password`.
+  user: ""
+  existingSecret: ""
+  # Such as [--strict-keys, --schema=shop].
+  extraArgs: []
+  extraEnv: []
+  # For files that the URL or extraArgs name.
+  extraVolumes: []
+  extraVolumeMounts: []
+  podAnnotations: {}
+  podLabels: {}
+  resources:
+    requests: {cpu: 100m, memory: 64Mi}
+
 # Confirms a change that `helm upgrade` has refused. Its message has the number, which is valid for one revision.
 confirm: 0

@@ -389,7 +389,8 @@ class ChartTest(ClusterTest):
         self.verify("kill all pods")
 
     def test_the_api_server_accepts_all_options_as_restricted(self) -> None:
-        rendered = shell(f"helm template all {CHART} --values tests/kubernetes/everything.yaml")
+        values = "--values tests/kubernetes/everything.yaml --values tests/kubernetes/writer.yaml"
+        rendered = shell(f"helm template all {CHART} {values}")
         # The others need the definitions of cert-manager and of the Prometheus Operator.
         objects = [it for it in yaml.safe_load_all(rendered) if not re.match("cert-|monitoring", it["apiVersion"])]
         path = OUT / "everything.yaml"

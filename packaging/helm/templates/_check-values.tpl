@@ -32,6 +32,9 @@
 {{- if or $values.backup.enabled $values.restore.from }}
   {{- $_ := set $containers "backup.resources" ($values.backup.resources | default dict) }}
 {{- end }}
+{{- if ($values.writer).enabled }}
+  {{- $_ := set $containers "writer.resources" (include "hoard.writerResources" . | fromYaml) }}
+{{- end }}
 {{- range $path, $resources := $containers }}
   {{- range $kind, $request := $resources.requests }}
     {{- $limit := get ($resources.limits | default dict) $kind }}
@@ -100,6 +103,37 @@
     {{- $errors = append $errors (printf "extraVolumeMounts has the name %s. Add this volume to extraVolumes." .name) }}
   {{- else if regexMatch "^(/var/lib/hoard(/data(/.*)?)?|/etc/hoard(-tls|-client|-users)?)$" (clean .mountPath) }}
     {{- $errors = append $errors (printf "extraVolumeMounts would hide the files of the node in %s. Choose another path." .mountPath) }}
+  {{- end }}
+{{- end }}
+
+{{- if ($values.writer).enabled }}
+  {{- $writer := $values.writer }}
+  {{- if eq (empty ($writer.database).existingSecret) (empty ($writer.database).url) }}
+    {{- $errors = append $errors "writer.enabled needs the URL of one database. Set either writer.database.existingSecret or writer.database.url." }}
+  {{- end }}
+  {{- if not (or $writer.tables $writer.outbox (toJson $writer.extraArgs | regexMatch `"--(allow|outbox|table)`)) }}
+    {{- $errors = append $errors "The writer has nothing to do. Set writer.tables, writer.outbox, or both." }}
+  {{- end }}
+  {{- if and $writer.outbox (not (contains "=" (toString $writer.outbox))) }}
+    {{- $errors = append $errors "writer.outbox is the text of a file, not its name. Use --set-file." }}
+  {{- end }}
+  {{- if ne (empty $writer.user) (empty $writer.existingSecret) }}
+    {{- $errors = append $errors "writer.user and writer.existingSecret, which has its password, need each other. The Secret with the URL is writer.database.existingSecret." }}
+  {{- end }}
+  {{- if and $writer.clusterDatabase (eq (toString $writer.clusterPort) "cluster") }}
+    {{- $errors = append $errors "writer.clusterDatabase needs writer.clusterPort=any-key." }}
+  {{- end }}
+  {{- range $own := include "hoard.writerEnv" . | fromYamlArray }}
+    {{- range $writer.extraEnv }}
+      {{- if eq .name $own.name }}
+        {{- $errors = append $errors (printf "writer.extraEnv has %s, which the chart controls. Remove it." .name) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- range $writer.extraVolumes }}
+    {{- if has .name (list "tmp" "outbox" "tls" "client") }}
+      {{- $errors = append $errors (printf "writer.extraVolumes has the name %s, which is in use. Choose another one." .name) }}
+    {{- end }}
   {{- end }}
 {{- end }}
 
