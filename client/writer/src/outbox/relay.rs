@@ -20,7 +20,7 @@ use self::batch::Batch;
 use super::database::Database;
 use super::dialect::Dialect;
 use super::entries::{BATCH_ENTRIES_MAX, Recorded, Seen};
-use super::file::{File, Rule};
+use super::file::File;
 use super::health::{Health, Problem};
 use super::invalidation::{self, explain};
 use super::template::{Kind, TemplateId};
@@ -40,6 +40,7 @@ const TAGS_DURATION_MAX: Duration = Duration::from_millis(100);
 
 /// The pause between two counts of the backlog, as a multiple of their time.
 const COUNT_PAUSE_FACTOR: u32 = 10;
+const COUNT_PAUSE_MAX: Duration = Duration::from_secs(15);
 
 pub(crate) struct Relay {
     database: Database,
@@ -145,12 +146,13 @@ impl Relay {
         let is_full = entries.len() == BATCH_ENTRIES_MAX;
         schedule.are_keys_next = is_full && has_tags;
         if is_full && has_tags && has_passed(schedule.count_due) {
-            // If a count or a reset fails, single entries continue meanwhile.
+            // Also after a failure: during an outage of the cluster, each round would read the whole backlog.
             let started = Instant::now();
-            let rule = self.database.overflowing_rule(&file).await;
-            schedule.count_due = Some(Instant::now() + started.elapsed() * COUNT_PAUSE_FACTOR);
-            if let Some(rule) = rule? {
-                self.replace_backlog(rule, schedule).await?;
+            let is_replaced = self.replace_backlog(&file, schedule).await;
+            let pause = (started.elapsed() * COUNT_PAUSE_FACTOR).min(COUNT_PAUSE_MAX);
+            schedule.count_due = Some(Instant::now() + pause);
+            if is_replaced? {
+                schedule.count_due = None;
                 return Ok(Duration::ZERO);
             }
         }
@@ -218,7 +220,9 @@ impl Relay {
         Ok(())
     }
 
-    async fn replace_backlog(&self, rule: &Rule, schedule: &mut Schedule) -> Result<()> {
+    /// Returns true if the backlog was too large, and a reset has replaced the entries of one table.
+    async fn replace_backlog(&self, file: &File, schedule: &mut Schedule) -> Result<bool> {
+        let Some(rule) = self.database.overflowing_rule(file).await? else { return Ok(false) };
         let pages = self.database.backlog(rule).await?;
         let started = Instant::now();
         invalidation::reset(&self.cluster, rule).await?;
@@ -227,8 +231,7 @@ impl Relay {
         for page in &pages {
             self.delete(page).await?;
         }
-        schedule.count_due = None;
-        Ok(())
+        Ok(true)
     }
 
     async fn delete(&self, seen: &Seen) -> Result<()> {

@@ -38,8 +38,12 @@ fn bulk_statements_and_changed_columns_invalidate_and_never_fail() {
     );
     check("UPDATE recent SET likes = 1; DROP VIEW recent;", &["post:3"]);
     check("SET session_replication_role = replica; UPDATE posts SET likes = 2;", &["post:3"]);
-    check("ALTER TABLE posts ALTER id TYPE bigint; UPDATE posts SET likes = 3;", &["post:3"]);
-    check("ALTER TABLE posts RENAME id TO other; UPDATE posts SET likes = 4;", &[]);
+    let update = "UPDATE posts SET likes = 3 WHERE id = 1;";
+    check(
+        &format!("{update} ALTER TABLE posts ALTER id TYPE bigint; {update}"),
+        &["post:2", "post:3"],
+    );
+    check("ALTER TABLE posts RENAME id TO other; UPDATE posts SET likes = 4 WHERE other = 1;", &[]);
     site.fails("status", "no column \"id\"");
     check("ALTER TABLE posts RENAME other TO id; UPDATE posts SET likes = 5;", &["post:3"]);
     check("ALTER TABLE posts DROP id; UPDATE posts SET likes = 6;", &[]);

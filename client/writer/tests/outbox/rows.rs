@@ -40,6 +40,7 @@ fn a_change_invalidates_the_names_of_its_old_and_new_rows() {
             &["note:2:9"],
         );
         site.check("INSERT INTO posts (id) VALUES (5)", &["post:5", "feed"], &["django::1:"]);
+        site.check("UPDATE posts SET likes = 1 WHERE id = 5", &["post:5"], &["django::1:"]);
         site.check("UPDATE posts SET slug = '' WHERE id = 5", &["django::1:"], &["post:1"]);
         site.check(
             "INSERT INTO posts VALUES (1, 'x', 0), (6, 'y', 0) ON CONFLICT (id) DO UPDATE SET slug = excluded.slug",
@@ -91,11 +92,13 @@ fn names_and_values_stay_text_in_printed_sql() {
             VALUE.replace('\'', "''")
         );
         let tuple = format!("t:{}", String::from_utf8_lossy(&(i64::MIN, VALUE).name()));
-        site.check(
-            &insert,
-            &[&format!("{START}{VALUE}'"), &tuple, &format!("t:{UUID}/{UUID}")],
-            &[START, "t:"],
-        );
+        for sql in [insert, format!("UPDATE {TABLE} SET name = name")] {
+            site.check(
+                &sql,
+                &[&format!("{START}{VALUE}'"), &tuple, &format!("t:{UUID}/{UUID}")],
+                &[START, "t:"],
+            );
+        }
     }
 }
 
@@ -130,7 +133,7 @@ fn a_large_backlog_becomes_a_reset_of_its_table() {
         site.install(&format!(
             "{BY_ID}[tables.users]\ntags = ['#user:${{id}}']\nreset.prefixes = ['user:']"
         ));
-        let relay = site.relay();
+        let _relay = site.relay();
         let users = |first, last| insert_posts(first, last).replace("posts", "users");
         site.check(
             &(users(1, 30) + &insert_posts(1, 2500)),
@@ -138,8 +141,6 @@ fn a_large_backlog_becomes_a_reset_of_its_table() {
             &["post:0", "user:0"],
         );
         let posts = insert_posts(1, 60_000) + &users(1, 1) + &insert_posts(60_001, 130_000);
-        drop(relay);
-        let _relay = site.relay();
         site.check(&posts, &["post:0", "user:1"], &["user:0"]);
         site.check(&(users(1, 900) + &users(901, 1800)), &["user:0"], &["post:0"]);
     }

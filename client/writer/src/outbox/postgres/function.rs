@@ -4,10 +4,12 @@
 //! such as a missing column, gives a reset. It appends outside of the block that catches errors: a subtransaction that writes
 //! takes a transaction id, and more than 64 of them slow down all sessions.
 
+use std::collections::BTreeSet;
+
 use crate::outbox::backlog::{KEYS_COUNT_MAX, TAGS_COUNT_MAX};
-use crate::outbox::dialect::{Names, join};
+use crate::outbox::dialect::{Names, join, quoted};
 use crate::outbox::file::Rule;
-use crate::outbox::template::Kind;
+use crate::outbox::template::{Kind, Template};
 
 /// It changes with the rule, so the name of a trigger shows if it is current.
 pub(super) fn name(names: &Names, rule: &Rule) -> String {
@@ -22,10 +24,11 @@ pub(super) fn body(names: &Names, rule: &Rule) -> String {
             join(rule.templates.iter().map(|it| names.dialect.expression(it, row)), ", ")
         )
     };
-    // One row with unchanged names is the usual case, and needs no search for duplicates.
+    // One row with unchanged names needs no search for duplicates.
     format!(
-        "DECLARE names text[]; {lists}
+        "DECLARE names text[]; one record; {lists}
 BEGIN
+  {shortcut}
   BEGIN
     IF TG_LEVEL = 'ROW' THEN
       IF TG_OP <> 'INSERT' THEN names := ARRAY[{old}]; END IF;
@@ -53,6 +56,7 @@ BEGIN
   RETURN NULL;
 END",
         lists = join(numbered().map(|(_, at)| format!("list{at} text[];")), " "),
+        shortcut = update_of_one_row(names, rule),
         old = of("OLD"),
         new = of("NEW"),
         row = of("r"),
@@ -63,6 +67,39 @@ END",
         single = join(numbered().map(|(it, at)| format!("({}, names[1][{at}])", it.id.0)), ", "),
         several = append_distinct(names, rule),
         reset = names.append_reset(rule, "true"),
+    )
+}
+
+/// Appends and returns after the most frequent statement: an update of one row that keeps its names. The general way costs
+/// more, because each transaction prepares each expression that it reaches.
+fn update_of_one_row(names: &Names, rule: &Rule) -> String {
+    let columns: BTreeSet<_> =
+        rule.templates.iter().flat_map(Template::columns).map(|it| quoted(&it.name)).collect();
+    let rows = rule
+        .templates
+        .iter()
+        .map(|it| format!("({}, {})", it.id.0, names.dialect.expression(it, "one")));
+    format!(
+        "IF TG_NAME = '{function}_update' THEN
+    BEGIN
+      SELECT {texts}1 INTO STRICT one FROM old_rows r;
+      PERFORM FROM new_rows r WHERE true{unchanged};
+    EXCEPTION WHEN OTHERS THEN
+      FOUND := false;
+    END;
+    IF FOUND THEN
+      {append} VALUES {rows};
+      RETURN NULL;
+    END IF;
+  END IF;",
+        function = name(names, rule),
+        texts = join(columns.iter().map(|it| format!("r.{it}::text COLLATE \"C\" AS {it}, ")), ""),
+        unchanged = join(
+            columns.iter().map(|it| format!(" AND r.{it}::text COLLATE \"C\" = one.{it}")),
+            ""
+        ),
+        append = names.append(),
+        rows = join(rows, ", "),
     )
 }
 
