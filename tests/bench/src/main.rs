@@ -37,6 +37,9 @@ struct Args {
     /// Path of another hoard binary, with which the part instructions compares.
     #[arg(long, required_if_eq("only", "instructions"))]
     baseline: Option<PathBuf>,
+    /// Path of hoard-writer, for the part sql.
+    #[arg(long)]
+    writer: Option<PathBuf>,
     /// Path of valkey-server. Without it, redis-server replaces Valkey.
     #[arg(long)]
     valkey: Option<PathBuf>,
@@ -99,6 +102,7 @@ fn run(args: Args) -> anyhow::Result<()> {
     let programs = Programs {
         hoard: args.hoard,
         baseline: args.baseline,
+        writer: args.writer,
         valkey: args.valkey,
         redis: args.redis,
         etcd,

@@ -15,6 +15,7 @@ mod long_commands;
 mod persistence;
 mod pipelines;
 mod reshape;
+mod sql;
 mod throughput;
 mod tls;
 
@@ -56,6 +57,7 @@ pub(crate) enum Part {
     EvictingWrites,
     Compression,
     Tls,
+    Sql,
     /// All of the following.
     Persistence,
     DiskAlways,
@@ -67,10 +69,11 @@ pub(crate) enum Part {
 
 impl Part {
     /// Not in a run of all parts: they need more than the servers, or repeat other parts.
-    pub(crate) const UNUSUAL: [Self; 8] = [
+    pub(crate) const UNUSUAL: [Self; 9] = [
         Self::RoundTrips,
         Self::Links,
         Self::Libraries,
+        Self::Sql,
         Self::Instructions,
         Self::LongCommands,
         Self::DefragLoad,
@@ -118,6 +121,7 @@ impl Part {
             Self::EvictingWrites => ("Evicting writes", full_cache::evicting_writes),
             Self::Compression => ("Compression", compression::run),
             Self::Tls => ("TLS", tls::run),
+            Self::Sql => ("PostgreSQL", sql::run),
             Self::Persistence => {
                 return Self::ON_DISK.map(|part| part.run(setup, sections)).into_iter().collect();
             }

@@ -80,6 +80,7 @@ pub(crate) type Sample = BTreeMap<Metric, f64>;
 pub(crate) enum Metric {
     RequestsPerSecond,
     ServerCpuUs,
+    MeanUs,
     P50Us,
     P99Us,
     P999Us,
@@ -122,6 +123,7 @@ impl Metric {
         match self {
             Self::RequestsPerSecond => ("ops/s", 0),
             Self::ServerCpuUs => ("CPU µs/op", 2),
+            Self::MeanUs => ("mean µs", 0),
             Self::P50Us => ("p50 µs", 0),
             Self::P99Us => ("p99 µs", 0),
             Self::P999Us => ("p99.9 µs", 0),

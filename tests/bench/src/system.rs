@@ -40,6 +40,7 @@ pub(crate) struct Programs {
     pub(crate) hoard: Option<PathBuf>,
     /// Another build of `hoard`.
     pub(crate) baseline: Option<PathBuf>,
+    pub(crate) writer: Option<PathBuf>,
     pub(crate) valkey: Option<PathBuf>,
     pub(crate) redis: PathBuf,
     pub(crate) etcd: Option<PathBuf>,
@@ -152,6 +153,16 @@ impl Launcher {
     /// The program `hoard`, without arguments.
     pub(crate) fn hoard_tool(&self) -> anyhow::Result<Process> {
         self.programs.hoard.as_deref().map(scatterhoard_launch::command).context("no hoard binary")
+    }
+
+    /// The program `hoard-writer`, without arguments.
+    pub(crate) fn writer_tool(&self) -> anyhow::Result<Process> {
+        self.programs.writer.as_deref().map(scatterhoard_launch::command).context("no --writer")
+    }
+
+    /// Starts a program with a log. Does not wait.
+    pub(crate) fn start_program(&self, command: Process) -> anyhow::Result<Server> {
+        self.start_server(self.ports(1)?[0], command)
     }
 
     /// Runs a command of `hoard` that contacts the first node.

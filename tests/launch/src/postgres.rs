@@ -43,6 +43,17 @@ impl Postgres {
         postgres
     }
 
+    /// As [`Self::start`], but commits wait for the disk, as in production.
+    ///
+    /// # Panics
+    /// If PostgreSQL is not installed, or does not start.
+    #[must_use]
+    pub fn start_with_fsync() -> Self {
+        let mut postgres = Self::create();
+        postgres.launch(&["-c", "listen_addresses=", "-c", "fsync=on"]);
+        postgres
+    }
+
     /// As [`Self::start`]. The server also listens on loopback, where it accepts only TLS: see [`Self::tls_url`].
     ///
     /// # Panics
