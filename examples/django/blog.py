@@ -25,7 +25,14 @@ settings.configure(
     SECRET_KEY=os.urandom(32).hex(),
     MIDDLEWARE=["django.middleware.csrf.CsrfViewMiddleware"],
     TEMPLATES=[{"BACKEND": "django.template.backends.django.DjangoTemplates", "DIRS": [Path(__file__).parent]}],
-    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": os.environ["BLOG_DATABASE"]}},
+    DATABASES={
+        "default": {
+            "ENGINE": "django.db.backends.sqlite3",
+            "NAME": os.environ["BLOG_DATABASE"],
+            # Otherwise a transaction fails if hoard-writer commits between its read and its write.
+            "OPTIONS": {"transaction_mode": "IMMEDIATE"},
+        }
+    },
     CACHES={"default": {"BACKEND": "scatterhoard.django.ScatterhoardCache", "LOCATION": os.environ["BLOG_NODES"]}},
 )
 django.setup()

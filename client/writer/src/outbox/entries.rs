@@ -19,7 +19,7 @@ pub(super) const BATCH_ENTRIES_MAX: usize = 1000;
 const NAME_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct Entry {
-    id: i64,
+    pub(super) id: i64,
     created_ms: i64,
     pub(super) template: TemplateId,
     /// `None` if it is too long.
@@ -66,11 +66,15 @@ pub(super) fn of_templates(ids: impl IntoIterator<Item = TemplateId>) -> String 
 }
 
 impl Database {
-    /// Returns the first entries of all other templates.
-    pub(super) async fn entries_except(&self, skipped: Vec<TemplateId>) -> Result<Vec<Entry>> {
+    /// Returns the first entries of all other templates after an id.
+    pub(super) async fn entries_except(
+        &self,
+        skipped: Vec<TemplateId>,
+        after: i64,
+    ) -> Result<Vec<Entry>> {
         let sql = format!(
             "SELECT id, {}, template, CASE WHEN octet_length(name) <= {NAME_BYTES_MAX} THEN {} END \
-             FROM {} WHERE NOT {} ORDER BY id LIMIT {BATCH_ENTRIES_MAX}",
+             FROM {} WHERE id > {after} AND NOT {} ORDER BY id LIMIT {BATCH_ENTRIES_MAX}",
             self.names.dialect.millis("created"),
             self.names.dialect.bytes("name"),
             self.names.entries,

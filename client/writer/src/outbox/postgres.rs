@@ -206,13 +206,25 @@ pub(super) fn drop_functions(names: &Names) -> String {
     block(names, &[drop_other_functions(names, &[])])
 }
 
-/// One statement, which excludes other installations.
+/// One statement, which excludes other installations. It releases its tables and starts again before a wait reaches
+/// `deadlock_timeout`, which could abort a transaction of the application.
 fn block(names: &Names, statements: &[String]) -> String {
     let body = format!(
         "DECLARE item record; kept oid[] := ARRAY[]::oid[]; is_enabled boolean; has_changed boolean;
+  usual_timeout text := current_setting('lock_timeout');
 BEGIN
 PERFORM pg_advisory_xact_lock(hashtext('{}'));
+PERFORM set_config('lock_timeout', '400ms', true);
+FOR attempt IN REVERSE 20..1 LOOP
+BEGIN
 {}
+EXIT;
+EXCEPTION WHEN lock_not_available THEN
+  IF attempt = 1 THEN RAISE; END IF;
+  PERFORM pg_sleep(0.3);
+END;
+END LOOP;
+PERFORM set_config('lock_timeout', usual_timeout, true);
 END",
         names.base,
         statements.join("\n")

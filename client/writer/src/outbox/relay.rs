@@ -60,8 +60,8 @@ struct Schedule {
     count_due: Option<Instant>,
     /// Tags and prefixes pause for as long as they have taken, so they get at most half of the replicas' time.
     tags_due: Option<Instant>,
-    /// A full batch of tags may hide keys, so the next round reads only those.
-    are_keys_next: bool,
+    /// A full batch of tags or of failing keys may hide other keys. So the next round reads only keys, after this id.
+    keys_after: Option<i64>,
 }
 
 fn has_passed(time: Option<Instant>) -> bool {
@@ -127,14 +127,15 @@ impl Relay {
 
     /// Relays one batch, and returns the pause before the next.
     async fn round(&self, schedule: &mut Schedule) -> Result<Duration> {
-        let has_tags =
-            !std::mem::take(&mut schedule.are_keys_next) && has_passed(schedule.tags_due);
+        let keys_after = schedule.keys_after.take();
+        let has_tags = keys_after.is_none() && has_passed(schedule.tags_due);
         let file = self.file();
         let own = file.templates();
         let newer = schedule.recorded.installed.iter().filter(|id| !own.contains_key(id));
         let known = own.values().map(|(_, it)| *it).chain(schedule.recorded.retired.values());
         let paused = known.filter(|it| !has_tags && it.kind != Kind::Key).map(|it| &it.id);
-        let entries = self.database.entries_except(newer.chain(paused).copied().collect()).await?;
+        let skipped = newer.chain(paused).copied().collect();
+        let entries = self.database.entries_except(skipped, keys_after.unwrap_or(0)).await?;
         // After the entries, so that it has the templates of each.
         if has_passed(schedule.templates_due)
             || entries.iter().any(|it| !own.contains_key(&it.template))
@@ -144,7 +145,7 @@ impl Relay {
             self.reload(&schedule.recorded);
         }
         let is_full = entries.len() == BATCH_ENTRIES_MAX;
-        schedule.are_keys_next = is_full && has_tags;
+        schedule.keys_after = (is_full && has_tags).then_some(0);
         if is_full && has_tags && has_passed(schedule.count_due) {
             // Also after a failure: during an outage of the cluster, each round would read the whole backlog.
             let started = Instant::now();
@@ -159,7 +160,9 @@ impl Relay {
         let mut batch = Batch::new(&entries, &file, &schedule.recorded);
         let keys = batch.names(Kind::Key);
         let mut result = self.invalidate(&mut batch, Kind::Key, &keys).await;
-        if has_tags && result.is_ok() {
+        if result.is_err() {
+            schedule.keys_after = entries.last().filter(|_| is_full).map(|it| it.id);
+        } else if has_tags {
             let started = Instant::now();
             result = self.invalidate_tags(&mut batch).await;
             schedule.tags_due = result.is_ok().then(|| Instant::now() + started.elapsed());

@@ -79,9 +79,9 @@ async fn needed_triggers(database: &Database, table: &Table<'_>) -> Result<Trigg
         let differs = format!(" AND name IS NOT {old}");
         append("AFTER UPDATE", &new, "", &differs);
         for conflict in &conflicts {
-            let from = format!(" FROM {} WHERE {conflict}", table.sql);
+            let from = format!(" FROM {} WHERE {}", table.sql, conflict.condition);
             append("BEFORE INSERT", &other, &from, "");
-            append("BEFORE UPDATE", &other, &from, &differs);
+            append(&conflict.event, &other, &from, &differs);
         }
     }
     let triggers = bodies.into_iter().map(|(event, body)| {

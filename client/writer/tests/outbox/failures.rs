@@ -66,3 +66,36 @@ fn entries_wait_for_a_hanging_node_and_a_killed_database() {
     wait_for_page(&relay, "/ready", 200, "ok");
     site.check("UPDATE posts SET likes = 2", &["post:1"], &[]);
 }
+
+#[test]
+fn keys_that_keep_failing_do_not_hide_later_ones() {
+    let site = Site::sqlite();
+    site.sql(POSTS);
+    site.install(BY_ID);
+    site.call::<()>(&["ACL", "SETUSER", "relay", "on", "nopass", "+@all", "~post:?"]);
+    site.cache(&["post:1"]);
+    site.sql(&(insert_posts(10, 2109) + "DELETE FROM posts WHERE id = 1"));
+    let _relay = site.writer(1, "outbox run --nodes NODE --user relay");
+    site.wait_until_removed("post:1");
+    wait_until("only the refused keys remain", TIMEOUT, || site.count(OUTBOX) == 2100);
+}
+
+#[test]
+fn an_installation_yields_to_a_transaction_and_a_wider_key_causes_no_resets() {
+    let site = Site::postgres();
+    site.sql("CREATE TABLE posts (id integer); CREATE TABLE parts (id integer, kind integer) PARTITION BY LIST (kind);
+        CREATE TABLE part PARTITION OF parts DEFAULT");
+    site.write_file(&format!("{BY_ID}{}", BY_ID.replace("post", "part")));
+    let mut session = site.session("BEGIN; INSERT INTO posts VALUES (1);");
+    std::thread::scope(|scope| {
+        scope.spawn(|| site.succeeds("install"));
+        wait_until("it waits", TIMEOUT, || site.count("pg_locks WHERE NOT granted") > 0);
+        send(&mut session, "SELECT pg_sleep(1.2); INSERT INTO parts VALUES (1); COMMIT;");
+    });
+    send(
+        &mut session,
+        "UPDATE parts SET id = 2; ALTER TABLE parts ALTER id TYPE bigint; UPDATE parts SET id = 3;",
+    );
+    assert_eq!(site.count(&format!("{OUTBOX} WHERE name IN ('part:2', 'part:3')")), 3);
+    assert_eq!(site.count(&format!("{OUTBOX} WHERE name = 'part:'")), 0);
+}

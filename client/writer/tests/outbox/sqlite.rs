@@ -67,3 +67,19 @@ fn a_rebuilt_table_is_reported_and_install_repairs_it() {
     );
     site.fails("status", "no column \"id\"");
 }
+
+#[test]
+fn an_index_on_an_expression_makes_no_valid_write_fail() {
+    let site = Site::sqlite();
+    site.sql(POSTS);
+    site.sql("CREATE UNIQUE INDEX a ON posts (json_extract(slug, '$.a')) WHERE json_valid(slug)");
+    site.install(BY_ID);
+    site.sql("INSERT INTO posts VALUES (4, 'no JSON', 0)");
+    // As if another program had created it, with its own function.
+    site.sql("PRAGMA writable_schema = ON;
+        UPDATE sqlite_master SET sql = replace(sql, 'json_extract', 'own_function') WHERE name = 'a';
+        PRAGMA writable_schema = RESET");
+    site.succeeds("install");
+    let _relay = site.relay();
+    site.check("UPDATE posts SET likes = 1 WHERE id = 4", &["post:4"], &["post:1"]);
+}

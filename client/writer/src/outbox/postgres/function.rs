@@ -43,6 +43,7 @@ BEGIN
     END IF;
   EXCEPTION WHEN OTHERS THEN
     names := NULL;
+    {replanned}
   END;
   IF (names[1:1] = names[2:3] OR array_length(names, 1) = 1) AND num_nulls({firsts}) = 0 THEN
     {append} VALUES {single};
@@ -57,6 +58,7 @@ BEGIN
 END",
         lists = join(numbered().map(|(_, at)| format!("list{at} text[];")), " "),
         shortcut = update_of_one_row(names, rule),
+        replanned = with_new_plan(names, &of("r")),
         old = of("OLD"),
         new = of("NEW"),
         row = of("r"),
@@ -100,6 +102,20 @@ fn update_of_one_row(names: &Names, rule: &Rule) -> String {
         ),
         append = names.append(),
         rows = join(rows, ", "),
+    )
+}
+
+/// Collects the names of a row again. After a change of a column's type, the cached plans of a session fail until it ends.
+fn with_new_plan(names: &Names, row: &str) -> String {
+    let query = format!("SELECT $1 || ARRAY[{row}] FROM (SELECT ($2).*) AS r");
+    format!(
+        "BEGIN
+      IF TG_LEVEL = 'ROW' AND TG_OP <> 'INSERT' THEN EXECUTE {0} INTO names USING names, OLD; END IF;
+      IF TG_LEVEL = 'ROW' AND TG_OP <> 'DELETE' THEN EXECUTE {0} INTO names USING names, NEW; END IF;
+    EXCEPTION WHEN OTHERS THEN
+      names := NULL;
+    END;",
+        names.dialect.literal(&query)
     )
 }
 

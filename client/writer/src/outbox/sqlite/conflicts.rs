@@ -12,8 +12,21 @@ use crate::outbox::database::{Database, Record};
 use crate::outbox::dialect::{Dialect, join, quoted};
 use crate::outbox::schema::Table;
 
-/// For each unique index, a condition for the row that conflicts with `NEW`.
-pub(super) async fn conditions(database: &Database, table: &Table<'_>) -> Result<BTreeSet<String>> {
+const ANY_UPDATE: &str = "BEFORE UPDATE";
+
+/// A conflict in one unique index.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Conflict {
+    /// For the row that conflicts with `NEW`.
+    pub(super) condition: String,
+    /// The updates that check it. An expression may call functions that only the application has, and others must not need them.
+    pub(super) event: String,
+}
+
+pub(super) async fn conditions(
+    database: &Database,
+    table: &Table<'_>,
+) -> Result<BTreeSet<Conflict>> {
     let name = Dialect::Sqlite.literal(&table_name(table.rule));
     let sql = format!(
         "SELECT list.name, object.sql, part.name, part.coll FROM pragma_index_list({name}) AS list \
@@ -23,42 +36,53 @@ pub(super) async fn conditions(database: &Database, table: &Table<'_>) -> Result
     );
     let parts = database.fetch(&sql).await?;
     let indexes = parts.chunk_by(|one, other| one.text(0) == other.text(0));
+    let generated = database
+        .fetch(&format!("SELECT name FROM pragma_table_xinfo({name}) WHERE hidden"))
+        .await?;
     let mut conditions =
-        indexes.map(|parts| condition(table, parts)).collect::<Result<BTreeSet<_>>>()?;
+        indexes.map(|parts| conflict(table, parts, &generated)).collect::<Result<BTreeSet<_>>>()?;
     if database.fetch_one(&format!("SELECT wr FROM pragma_table_list({name})")).await?.integer(0)
         == 0
     {
-        conditions.insert("_rowid_ = NEW._rowid_".to_owned());
+        conditions.insert(Conflict {
+            condition: "_rowid_ = NEW._rowid_".to_owned(),
+            event: ANY_UPDATE.to_owned(),
+        });
     }
     Ok(conditions)
 }
 
-fn condition(table: &Table<'_>, parts: &[Record]) -> Result<String> {
-    let index = Index::parse(parts[0].text(1));
-    let mut terms = Vec::new();
+fn conflict(table: &Table<'_>, parts: &[Record], generated: &[Record]) -> Result<Conflict> {
+    let sql = parts[0].text(1);
+    let index = Index::parse(sql);
+    let is_used = |name: &&str| tokens(sql).skip_while(|it| *it != "(").any(|it| is_name(it, name));
+    let used = Vec::from_iter(table.columns.iter().map(|it| &*it.name).filter(is_used).map(quoted));
+    let new = join(used.iter().map(|it| format!(", NEW.{it} AS {it}")), "");
+    // Without the filter, each write would read the whole table, and an expression could fail for the new row.
+    let filter = index.filter.as_deref().unwrap_or("1");
+    let mut terms = vec![format!("({filter})")];
     for (position, part) in parts.iter().enumerate() {
         let collation = quoted(part.text(3));
         terms.push(if part.text(2).is_empty() {
-            let tokens = index
-                .terms
-                .get(position)
-                .with_context(|| format!("cannot read the index {}", part.text(0)))?;
-            let used = table
-                .columns
-                .iter()
-                .filter(|it| tokens.iter().any(|token| is_name(token, &it.name)));
-            let new = join(used.map(|it| format!(", NEW.{0} AS {0}", quoted(&it.name))), "");
+            let tokens = index.terms.get(position).with_context(|| format!("cannot read the index {}", part.text(0)))?;
             format!(
-                "({0}) COLLATE {collation} = (SELECT {0} FROM (SELECT 1{new}))",
-                tokens.concat()
+                "({0}) COLLATE {collation} = (SELECT {0} FROM (SELECT 1{new}) AS {1} WHERE {filter})",
+                tokens.concat(),
+                table.sql
             )
         } else {
             format!("{0} = NEW.{0} COLLATE {collation}", quoted(part.text(2)))
         });
     }
-    // Without it, each write would read the whole table.
-    terms.extend(index.filter.map(|filter| format!("({filter})")));
-    Ok(terms.join(" AND "))
+    let has_expression = index.filter.is_some() || parts.iter().any(|it| it.text(2).is_empty());
+    let event = match has_expression
+        && !used.is_empty()
+        && !generated.iter().any(|it| is_used(&it.text(0)))
+    {
+        true => format!("{ANY_UPDATE} OF {}", used.join(", ")),
+        false => ANY_UPDATE.to_owned(),
+    };
+    Ok(Conflict { condition: terms.join(" AND "), event })
 }
 
 fn is_name(token: &str, name: &str) -> bool {
