@@ -5,6 +5,7 @@ import contextlib
 from datetime import date, time, timedelta
 from decimal import Decimal
 from types import SimpleNamespace
+from uuid import UUID
 
 import pytest
 from asgiref.sync import async_to_sync
@@ -221,3 +222,11 @@ def test_the_example_of_the_manual_runs(writes, node, alias, post):
     program = example("django import Writes", node.url(2), f"django_{alias}")
     exec(program.replace('using="default"', f"using={alias!r}"), {"post": post, "Daily": Daily, "today": date.max})
     assert written(writes, post)["likes"] == post.daily_set.get().views == 1
+
+
+def test_an_instance_and_its_key_are_one_group(unwritten, post):
+    row = unwritten.row(post)
+    for number in range(4):
+        author = unwritten.row(Author, pk=UUID(int=number))
+        unwritten.set(row.with_group(author), "likes", number + 1)
+        assert unwritten.load(row.with_group(UUID(int=number)))["likes"] == number + 1

@@ -38,6 +38,14 @@ def to_column(field: Field, value: Any, connection: BaseDatabaseWrapper) -> Any:
     return stored
 
 
+def to_group(field: Field, value: Any, connection: BaseDatabaseWrapper) -> Any:
+    """Returns a key as the application has it. SQLite's column has another spelling."""
+    stored = to_column(field, value, connection)
+    if isinstance(_target(field), models.UUIDField | models.DateTimeField):
+        return _target(field).to_python(without_instance(field, value))
+    return stored
+
+
 def without_instance(field: Field, value: Any) -> Any:
     """Replaces the instance that a foreign key refers to by its key."""
     if not isinstance(value, models.Model):

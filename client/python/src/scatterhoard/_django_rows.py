@@ -7,7 +7,7 @@ from typing import Any, Self
 from django.db import models
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ._django_fields import Field, check_saved, on_column, to_column, without_instance
+from ._django_fields import Field, check_saved, on_column, to_column, to_group, without_instance
 from ._operations import Operation, Write, encode
 from ._rows import Row, Table, key_type
 
@@ -86,9 +86,10 @@ def table_row(row: ModelRow, owner: type[models.Model], connection: BaseDatabase
     group = row._group
     if isinstance(group, models.Model | ModelRow):
         parent = model_row(group, {})
-        group, *others = _columns(parent._key or _key_in(parent, parent._model), connection).values()
+        (field, value), *others = (parent._key or _key_in(parent, parent._model)).items()
         if others:
             raise ValueError("a row that stands for a group needs a key of one field")
+        group = to_group(field, value, connection)
     return table.row(**key) if group is ... else table.row(**key).with_group(group)
 
 
