@@ -196,7 +196,7 @@ pub(crate) struct ClusterArgs {
     /// One or more nodes, as HOST:PORT or as a URL like that of redis-cli, with the port and the database of the application
     #[arg(long, value_name = "ADDRESS", num_args = 1.., value_delimiter = ',')]
     pub(crate) nodes: Vec<String>,
-    /// User of the cluster. A worker needs the rules +cluster|slots +hoard.pending ~QUEUE:*
+    /// User of the cluster. A worker needs the rules +cluster|slots +select +hoard.pending ~QUEUE:*
     ///
     /// With +hoard.pending.read, it detects more batches that the database or the cluster has lost. The relay of an
     /// outbox needs +cluster|slots +select +del +hoard.invalidate ~*

@@ -17,6 +17,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
 use scatterhoard_client::{Cluster, Config};
+use scatterhoard_url::Url;
 use scatterhoard_writes::{
     Reason, Replay, ReplayEvent, SqlOptions, SqlSink, SqlTable, Worker, Writes,
 };
@@ -172,6 +173,7 @@ async fn serve(
 }
 
 async fn connect_cluster(args: ClusterArgs) -> anyhow::Result<Cluster> {
+    let database = args.nodes.iter().find_map(|it| it.parse::<Url>().ok()?.database).unwrap_or(0);
     let mut config = Config::new(args.nodes);
     config.user = args.user.filter(|user| !user.is_empty());
     // A user without a password still needs to log in.
@@ -180,7 +182,9 @@ async fn connect_cluster(args: ClusterArgs) -> anyhow::Result<Cluster> {
     {
         config.tls = args.tls.into_config();
     }
-    Cluster::connect_with(config).await.context("cannot connect to the cluster")
+    let cluster = Cluster::connect_with(config).await.context("cannot connect to the cluster")?;
+    info!("connected to database {database} of the cluster; applications must select the same");
+    Ok(cluster)
 }
 
 async fn replay(args: ReplayArgs) -> anyhow::Result<()> {

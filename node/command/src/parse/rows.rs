@@ -22,7 +22,7 @@ const SENDER_BYTES_MAX: usize = 256;
 const MEASURED_BYTES: Range<usize> = 512..2 * OPERATION_BYTES_MAX;
 
 const OPERATIONS: &str = "use ADD|MUL|SET column integer, PUT|UPDATE object, DELETE, PUSH|REMOVE column value, \
-    CLEAR column, MERGE column object, or UNSET column member";
+    CLEAR column, MERGE column object, or UNSET column member; GROUP, ID and INIT come before it";
 
 table! { Module "hoard.";
     write(enqueue) "queue table row-key [GROUP value] [ID sender number] [INIT object] operation [argument [argument ...]]"
@@ -108,9 +108,13 @@ fn operation<'a>(name: &[u8], mut words: Options<'a>) -> Result<OperationV2<'a>,
     let column = |word| convert("column", word, Identifier::new);
     let of_column =
         |word, operation| Ok(Operation::Column { column: column(word)?, operation }.into());
-    let integer = |word| number::integer(word).ok_or(CommandError::NotAnInteger);
+    let integer = |word| {
+        number::integer(word).ok_or_else(|| {
+            invalid("value", "it is not an integer or out of range; UPDATE sets other values")
+        })
+    };
     let columns = |word| convert("object", word, json_values::columns);
-    let element = |word| convert("value", word, Json::new);
+    let element = |word| convert("value (a text needs double quotes)", word, Json::new);
     let unknown =
         || invalid(&format!("operation '{}'", printable(name, ECHO_CHARS_MAX)), OPERATIONS);
     match [words.next(), words.next(), words.next()] {

@@ -91,7 +91,8 @@ impl BucketReader {
 
     pub(crate) fn put_timeout(&self, reply: &mut Encoder<'_>) {
         let error = self.last_error.lock().take().map(|it| it.replace(char::is_control, " "));
-        let error = error.as_deref().unwrap_or("none (is a worker running?)");
+        let error =
+            error.as_deref().unwrap_or("none (is a worker running for this queue and database?)");
         reply.error("TIMEOUT", format_args!("the queue is not written yet; last error: {error}"));
     }
 
