@@ -112,6 +112,13 @@ test("input that would change is rejected with its column, and queues nothing", 
   assert.equal(await unwritten.load(row, noRow), undefined);
 });
 
+test("a queue has a name that the server accepts", async () => {
+  for (const queue of ["", "1st", "a".repeat(64), "a-b", "ü", "a\n"]) {
+    assert.throws(() => database.open({ queue }), /TypeError.*queue/);
+  }
+  for (const queue of ["_", "Z9", "a".repeat(63)]) await database.open({ queue }).add(post(4), "likes");
+});
+
 test("all spellings of a key or group give the form of Rust, and the bucket of Python", async () => {
   const uuid = "0a1b2c3d-0000-4000-8000-00000000000f";
   // The type, the JSON, the value in Python, spellings, and invalid keys.

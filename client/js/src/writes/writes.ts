@@ -45,7 +45,9 @@ export class Writes {
   constructor(options: WritesOptions) {
     checkOptions(options, ["urls", "queue", "timeoutMs"]);
     const { urls, queue = "default", timeoutMs = 1000 } = options;
-    if (!/^\w{1,64}$/.test(sql.checkText(queue, "queue"))) sql.reject("queue", "1 to 64 letters, digits or _", queue);
+    if (!/^[A-Za-z_]\w{0,62}$/.test(sql.checkText(queue, "queue"))) {
+      sql.reject("queue", "1 to 63 ASCII letters, digits or _, and not start with a digit", queue);
+    }
     const addresses = parseAddresses(urls);
     if (addresses[0]!.scheme === "memory") throw new TypeError("Writes needs a node: no worker can read memory://");
     this.#queue = Queue.of(queue, { addresses, timeoutMs: checkNumber("timeoutMs", timeoutMs), isTracked: false });
