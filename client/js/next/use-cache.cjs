@@ -2,6 +2,8 @@
 if (process.env.NEXT_RUNTIME === "edge") {
   module.exports = require("../dist/cjs/next/edge.js").edgeUseCacheHandler;
 } else {
-  require("../dist/cjs/next/environment.js").checkRelease();
+  const { checkRelease, disableResultReuse } = require("../dist/cjs/next/environment.js");
+  checkRelease();
   module.exports = require("../dist/cjs/next/use-cache.js").useCacheHandler;
+  disableResultReuse(module.exports);
 }

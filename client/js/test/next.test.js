@@ -11,6 +11,7 @@ import { Entries } from "../dist/esm/next/entries.js";
 import { checkRelease } from "../dist/esm/next/environment.js";
 import { Fills } from "../dist/esm/next/fills.js";
 import { APPEND_TO_JOURNAL } from "../dist/esm/next/scripts.js";
+import { run } from "./support/caches.js";
 import { FOLDER, Node, PATIENCE_MS, Relay, until } from "./support/servers.js";
 
 const node = await new Node(0).ready();
@@ -146,6 +147,13 @@ test("a call that joins a fill just after its write inherits its start", async (
   await useCache.set("inner", Promise.resolve(inner));
   await useCache.set("outer", Promise.resolve(fillOf(["joined"])));
   assert.equal(await useCache.get("outer"), undefined);
+});
+
+test("loading the handler turns off the reuse of results within a request", async () => {
+  const program = `
+    const builtIn = (globalThis[Symbol.for("@next/cache-handlers-built-in")] = new Set());
+    import("scatterhoard/next/use-cache").then((it) => console.log(String(builtIn.has(it.default))));`;
+  assert.equal(await run(process.execPath, ["-e", program]), "true");
 });
 
 test("a start is inherited through two overlapping fills, but not three", () => {

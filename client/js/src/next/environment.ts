@@ -38,6 +38,18 @@ function installedRelease(): string | undefined {
   return undefined;
 }
 
+/**
+ * Makes Next.js ask the handler at each call. Otherwise a request reuses its results after their invalidation, and a
+ * cached function that it calls later stores them as fresh. Next.js exempts only the handlers in this internal set,
+ * which has no other effect, and exists before it loads a handler.
+ *
+ * Dating entries from the first `get` of their request is not enough: a request that joins a call makes no `get`.
+ */
+export function disableResultReuse(handler: object): void {
+  const builtIn = (globalThis as Record<symbol, unknown>)[Symbol.for("@next/cache-handlers-built-in")];
+  if (builtIn instanceof Set) builtIn.add(handler);
+}
+
 /** With the option `deploymentId`, all builds have the same `BUILD_ID`. */
 export function buildOf(serverDistDir: string): string {
   const file = path.join(serverDistDir, "..", "BUILD_ID");

@@ -72,6 +72,9 @@ test("two instances of Next.js share pages, data and invalidations", async (t) =
   }
   const [first, second] = [await startInstance(PORT + 6), await startInstance(PORT + 7)];
 
+  const late = JSON.parse(await first("/late", { method: "POST", body: `http://127.0.0.1:${PORT + 7}` }));
+  assert.notEqual(late.nested, late.invalidated);
+
   for (const path of ["/page/a", "/data/b"]) {
     const read = async (instance) => /render-[\w-]{36}/.exec(await instance(path))[0];
     const sharedRenderAfter = (old) =>
