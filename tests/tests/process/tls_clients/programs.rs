@@ -5,7 +5,7 @@ use std::process::Command;
 use scatterhoard_client::Cluster as Client;
 use scatterhoard_tests::process::certificates::Authority;
 use scatterhoard_tests::process::tool::{self, ToolOutput};
-use scatterhoard_tests::process::{Cluster, hoard_path, hoard_writer_path, runtime};
+use scatterhoard_tests::process::{Cluster, hoard_path, hoard_writer_path, runtime, wait_until};
 use scatterhoard_writes::{Statement, Writes};
 
 use super::{TIMEOUT, assert_nothing_denied, config, redis_cli, start, start_redis, url};
@@ -34,7 +34,7 @@ fn commands_work_with_tls_a_client_certificate_and_a_user() {
         "queues ~* +hoard.queues",
         "bench ~hoard-bench:* +ping +cluster|slots +get +set +del",
     ];
-    let cluster = start(&authority, 3, &users, &["--tls-client-ca", &ca]);
+    let mut cluster = start(&authority, 3, &users, &["--tls-client-ca", &ca]);
     let ports = cluster.ports(0);
     let tls = format!("--cacert {ca} --cert {} --key {}", client.cert, client.key);
     let login = format!("--http localhost:{} {tls} --password s3cret --user", ports.http().port());
@@ -62,6 +62,7 @@ fn commands_work_with_tls_a_client_certificate_and_a_user() {
     // The other members confirm it.
     assert_succeeds(&format!("ready --wait 50s {login} ops"));
     assert_succeeds(&format!("leave --wait 50s {login} ops"));
+    wait_until("the node exits", TIMEOUT, || cluster.exit_status(0).is_some());
 }
 
 #[test]
