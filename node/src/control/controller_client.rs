@@ -112,8 +112,8 @@ pub(crate) enum LeaveMode {
     Graceful,
     /// Immediately: replicas that no other node can take over are lost.
     Immediate,
-    /// As `Graceful`, but requested by an operator. Never removes the member: only the node itself knows when its
-    /// replicas are no longer needed.
+    /// As `Graceful`, from an operator or a node that still has replicas. Never removes the member: only the node
+    /// itself knows when its replicas are no longer needed.
     Drain,
 }
 

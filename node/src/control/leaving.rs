@@ -67,10 +67,14 @@ pub(crate) async fn leave(
         }
         let placed: BTreeSet<_> =
             map.replicas_on(core.shared.node).map(|(group, ..)| group).collect();
-        let is_waiting = state == MemberState::Leaving && !local_groups(core).is_empty();
+        let has_replicas = !local_groups(core).is_empty();
+        let is_waiting = state == MemberState::Leaving && has_replicas;
         let mode = if is_waiting && Instant::now() >= drop_at {
             dropped.extend(placed.iter().copied());
             LeaveMode::Immediate
+        } else if has_replicas {
+            // The controller's map can be newer. There, `Graceful` would remove this node before its handover.
+            LeaveMode::Drain
         } else {
             LeaveMode::Graceful
         };
