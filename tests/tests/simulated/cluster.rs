@@ -190,6 +190,32 @@ fn a_leaving_node_loses_no_data() {
     assert_eq!(cluster.get("k"), Some("v1".to_owned()));
 }
 
+/// After a cut, the node gets new maps late, so it repeats its request to leave.
+#[test]
+fn a_leaving_node_with_an_old_map_hands_over_the_only_copies() {
+    for seed in 0..4 {
+        let builder = Cluster::builder(3).partitions(4).replicas(1).replace_after(60 * SECOND);
+        let mut cluster = builder.build(seed);
+        let keys = || (0..20).map(|count| format!("key-{count}"));
+        for key in keys() {
+            cluster.set(&key, "v").acked();
+        }
+        let controller = cluster.controller_leader();
+        let mut holders = keys().map(|key| cluster.leader_of(&key));
+        let leaving = holders.find(|&node| node != controller).expect("partitions are spread");
+        let others: Vec<_> = (1..=3).filter(|&node| node != leaving).collect();
+        cluster.split(&[leaving], &others);
+        cluster.wait(4 * SECOND);
+        cluster.heal();
+        cluster.leave(leaving);
+        cluster.wait_until("it has left", |it| it.process_state(leaving) == ProcessState::Left);
+        cluster.wait_stable();
+        for key in keys() {
+            assert_eq!(cluster.get(&key).as_deref(), Some("v"), "{key} with seed {seed}");
+        }
+    }
+}
+
 #[test]
 fn a_restarted_sole_voter_does_not_lead_with_its_old_membership() {
     // The bootstrap node held every partition alone. After its restart, it must not consider that membership
