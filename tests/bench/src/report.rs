@@ -155,7 +155,7 @@ impl Metric {
             Self::RelativeToRedis => ("relative to Redis", 2),
             Self::RelativeToPlain => ("relative to no", 2),
             Self::RelativeToSet => ("relative to 100 SET", 2),
-            Self::RoundTrips => ("round trips", 1),
+            Self::RoundTrips => ("round trips", 2),
             Self::Instructions => ("instructions/op", 0),
             Self::IdlePercent => ("subtracted as idle %", 1),
         }

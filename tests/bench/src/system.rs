@@ -115,6 +115,20 @@ impl Launcher {
         system.map(Some)
     }
 
+    /// A Redis primary in the first of these namespaces, and a replica in each other one.
+    pub(crate) fn redis_in(&self, namespaces: &[NetNamespace]) -> anyhow::Result<System> {
+        let ports = |it| Ports::derived_from((switch::address(it), self.first_port + 1).into());
+        let nodes: Vec<_> = (1..=namespaces.len()).map(ports).collect();
+        self.start("Redis", Kind::Replicated, &nodes, |index, node| {
+            let mut command =
+                redis_command(&self.programs.redis, node, &["--protected-mode", "no"]);
+            if index > 0 {
+                command.args(redis::replica_flags(nodes[0].listen()));
+            }
+            wrap(namespaces[index].command("env"), &command)
+        })
+    }
+
     /// Nodes of a build with one partition, whose commands `wrapper` changes. Fails without the program.
     pub(crate) fn hoard_wrapped(
         &self,

@@ -1,5 +1,7 @@
 //! Parts for pipelines that mix commands: their time, and their round trips between nodes.
 
+mod concurrent;
+
 use std::fs::File;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -20,7 +22,9 @@ use crate::system::System;
 const KEYS_COUNT: u64 = 20_000;
 
 /// Delay in each direction: much longer than the work for a pipeline, and much shorter than a lease.
-const DELAY_MS: u32 = 10;
+const DELAY_MS: u32 = 20;
+
+const ROUND_TRIP: Duration = Duration::from_millis(2 * DELAY_MS as u64);
 
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -223,15 +227,16 @@ pub(super) fn times(setup: &Setup, section: &mut Section) -> anyhow::Result<()> 
 }
 
 pub(super) fn round_trips(setup: &Setup, section: &mut Section) -> anyhow::Result<()> {
-    let round_trip_ms = 2 * DELAY_MS;
     section.note = format!(
-        "Three nodes with 20,000 keys, and {round_trip_ms} ms for a round trip between two of them. The time of a \
-         pipeline on one connection to an any-key port, divided by that. The client is on the loopback of its node."
+        "Three nodes with 20,000 keys, and {ROUND_TRIP:?} for a round trip between two of them. Times are divided by \
+         that: the median of a pipeline on one connection, then the mean of single commands from clients with random \
+         pauses. Clients use an any-key port, on the loopback of its node. Redis has two replicas on the same links."
     );
     let (switch, namespaces) = setup.connect_namespaces()?;
     let Some(mut cluster) = setup.launcher.hoard_in(&namespaces)? else { return Ok(()) };
     let mut client = Client::new(setup);
     client.fill(setup, &mut cluster)?;
+    let redis = setup.launcher.redis_in(&namespaces)?;
     switch.set_netem(|source, target| {
         let delay_ms = if source == 0 || target == 0 { 0 } else { DELAY_MS };
         Netem { delay_ms_min: delay_ms, delay_ms_max: delay_ms, ..Netem::default() }
@@ -243,17 +248,18 @@ pub(super) fn round_trips(setup: &Setup, section: &mut Section) -> anyhow::Resul
             let (address, database) = routes[row].resolve(&cluster)?;
             let stream = connect_locally(&cluster, address)?;
             let time_us = client.median_us(stream, database, &mix, setup.seconds(2))?;
-            Ok(Sample::from([(Metric::RoundTrips, time_us / 1e3 / f64::from(round_trip_ms))]))
+            Ok(Sample::from([(Metric::RoundTrips, time_us / 1e6 / ROUND_TRIP.as_secs_f64())]))
         });
         section.cases.push(case?.without_ratios());
     }
-    Ok(())
+    // Last, because nodes need some seconds to notice that their links are slow.
+    concurrent::run(setup, section, &cluster, &redis)
 }
 
 /// Connects from the network namespace of the node. The switch would divide a pipeline into small packets, and the
 /// node would sometimes begin a round for the first one alone.
 fn connect_locally(cluster: &System, address: SocketAddr) -> anyhow::Result<TcpStream> {
-    let server = cluster.servers.iter().find(|server| server.ports.any_key() == address);
+    let server = cluster.servers.iter().find(|server| server.ports.listen().ip() == address.ip());
     let pid = server.context("unknown node")?.process()?.id();
     let namespace = File::open(format!("/proc/{pid}/ns/net"))?;
     // Only this short-lived thread changes its namespace.
