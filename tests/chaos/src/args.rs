@@ -72,6 +72,10 @@ pub struct ChaosArgs {
     #[arg(long)]
     pub slow_node: bool,
 
+    /// Delay of each packet between nodes in milliseconds, 1 to 50, for the whole campaign. Faults add to it
+    #[arg(long, value_name = "MS", conflicts_with = "loopback", value_parser = clap::value_parser!(u8).range(1..=50))]
+    pub link_delay: Option<u8>,
+
     /// Maximum time in seconds for which a partition may reject writes while a majority of its replicas is
     /// running, connected and not slow
     #[arg(long, value_name = "S", default_value_t = OUTAGE_S_MAX)]
@@ -165,6 +169,7 @@ impl ChaosArgs {
             memory_mib: self.memory,
             mode: self.mode(),
             slow_node: self.slow_node.then_some(self.nodes.into()),
+            link_delay_ms: self.link_delay,
             outage_max: Duration::try_from_secs_f64(self.outage_max).unwrap_or(Duration::MAX),
             dir: self.out.clone().unwrap_or_else(out),
             replay: self.replay_command(&invocation.command, seed),
@@ -204,6 +209,9 @@ impl ChaosArgs {
         }
         if self.slow_node {
             words += " --slow-node";
+        }
+        if let Some(delay_ms) = self.link_delay {
+            words += &format!(" --link-delay {delay_ms}");
         }
         if self.outage_max != OUTAGE_S_MAX {
             words += &format!(" --outage-max {}", self.outage_max);
@@ -316,7 +324,7 @@ mod tests {
     fn the_replay_command_repeats_all_options() {
         for line in [
             "--seed 7 --minutes 2",
-            "--seed 7 --minutes 2 --data --outage-max 2.5",
+            "--seed 7 --minutes 2 --data --link-delay 2 --outage-max 2.5",
             "--seed 7 --minutes 2 --fsync snapshot --standalone --threads 2",
             "--seed 8 --minutes 0.5 --faults kill,one-way --nodes 5 --memory 64 --slow-node --loopback",
         ] {
@@ -366,5 +374,6 @@ mod tests {
         assert!(error.contains(&format!("unknown fault `kil`; available: {names}")), "{error}");
         assert!(parse("--minutes 0").is_err_and(|error| error.contains("more than 0")));
         assert!(parse("--nodes 2").is_err());
+        assert!(parse("--link-delay 2 --loopback").is_err());
     }
 }

@@ -85,6 +85,8 @@ pub struct RunOptions {
     pub mode: Option<Mode>,
     /// Node that is slow during the whole run.
     pub slow_node: Option<usize>,
+    /// Delay of each packet between nodes during the whole run.
+    pub link_delay_ms: Option<u8>,
     /// Maximum time for which a partition may reject writes although a majority of its replicas is healthy.
     pub outage_max: Duration,
     /// Output directory.
@@ -141,6 +143,9 @@ pub fn run(
     })?;
     if supported.contains(&FaultKind::DiskFull) {
         testbed.mount_disks(DISK_MIB_MIN + 4 * options.memory_mib)?;
+    }
+    if let Some(delay_ms) = options.link_delay_ms {
+        testbed.set_link_delay(delay_ms)?;
     }
     testbed.create_cluster()?;
     let began = host_info::now_rfc3339();

@@ -252,6 +252,15 @@ impl<'a> Testbed<'a> {
         Ok(())
     }
 
+    /// Delays all packets between nodes from now on, whatever the network conditions are.
+    ///
+    /// # Errors
+    /// Nodes have no networks of their own.
+    pub fn set_link_delay(&self, delay_ms: u8) -> anyhow::Result<()> {
+        self.network().context("cannot delay the links")?.set_link_delay(delay_ms);
+        Ok(())
+    }
+
     /// Sets the network conditions.
     ///
     /// # Errors

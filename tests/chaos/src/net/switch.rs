@@ -40,7 +40,7 @@ pub struct PacketStats {
     pub forwarded: u64,
     /// Not forwarded.
     pub dropped: u64,
-    /// Forwarded with a delay.
+    /// Forwarded with a delay, in addition to that of [`Switch::set_link_delay`].
     pub delayed: u64,
     /// Forwarded twice.
     pub duplicated: u64,
@@ -83,6 +83,7 @@ struct State {
     /// Indexed by source and target.
     links: Vec<LinkState>,
     netem: Vec<Netem>,
+    link_delay_us: u64,
     disconnected: BTreeSet<usize>,
     firewall: Box<dyn Fn(Packet) -> bool + Send>,
     delayed: BinaryHeap<Reverse<DelayedPacket>>,
@@ -110,6 +111,7 @@ impl Switch {
                 devices: vec![None; endpoints_count],
                 links: vec![LinkState::default(); endpoints_count * endpoints_count],
                 netem: vec![Netem::default(); endpoints_count * endpoints_count],
+                link_delay_us: 0,
                 disconnected: BTreeSet::new(),
                 firewall: Box::new(|_| false),
                 delayed: BinaryHeap::new(),
@@ -163,6 +165,11 @@ impl Switch {
         }
     }
 
+    /// Delays all packets between nodes, in addition to the network conditions. Those of clients are not affected.
+    pub fn set_link_delay(&self, delay_ms: u8) {
+        self.state.lock().link_delay_us = u64::from(delay_ms) * 1000;
+    }
+
     /// Drops the packets for which `blocks` returns true, instead of those of the last call.
     pub fn set_firewall(&self, blocks: impl Fn(Packet) -> bool + Send + 'static) {
         self.state.lock().firewall = Box::new(blocks);
@@ -206,14 +213,16 @@ impl Switch {
             [Some(_), None] => state.packet_stats.forwarded += 1,
             [Some(_), Some(_)] => state.packet_stats.duplicated += 1,
         }
+        let link_delay_us = if source == 0 || target == 0 { 0 } else { state.link_delay_us };
         for arrives_us in arrivals.into_iter().flatten() {
+            state.packet_stats.delayed += u64::from(arrives_us > now_us);
+            let arrives_us = arrives_us + link_delay_us;
             if arrives_us <= now_us {
                 if let Some(device) = &state.devices[target] {
                     write_packet(device, packet);
                 }
                 continue;
             }
-            state.packet_stats.delayed += 1;
             state.sequence += 1;
             let (sequence, packet) = (state.sequence, packet.to_vec());
             state.delayed.push(Reverse(DelayedPacket { arrives_us, sequence, target, packet }));
@@ -263,6 +272,20 @@ fn target_of(packet: &[u8]) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_link_delay_outlasts_faults_spares_clients_and_is_not_counted_as_a_fault() {
+        let switch = Switch::new(3, 0);
+        switch.set_link_delay(1);
+        switch.set_netem(|_, _| Netem::default());
+        let mut packet = [0x45; 40];
+        for (source, target, queued_count) in [(0, 1, 0), (1, 0, 0), (1, 2, 1), (2, 1, 2)] {
+            packet[16..20].copy_from_slice(&address(target).octets());
+            switch.send(source, &packet);
+            assert_eq!(switch.state.lock().sequence, queued_count);
+        }
+        assert_eq!(switch.packet_stats(), PacketStats { forwarded: 4, ..PacketStats::default() });
+    }
 
     #[test]
     fn the_destination_address_selects_the_endpoint() {
