@@ -126,10 +126,18 @@ impl Cluster {
     /// # Panics
     /// If it cannot be started, or the number of nodes exceeds the limit.
     pub fn add_node(&mut self, flags: &[&str]) -> usize {
+        self.add_node_of_binary(hoard_path(), flags)
+    }
+
+    /// As [`Self::add_node`], with the binary of another release.
+    ///
+    /// # Panics
+    /// If it cannot be started, or the number of nodes exceeds the limit.
+    pub fn add_node_of_binary(&mut self, binary: &Path, flags: &[&str]) -> usize {
         let number = self.nodes.len();
         let flags = flags.iter().map(|&flag| flag.to_owned()).collect();
         self.nodes.push(Node::new(&self.dir, number, self.block.ports(number), flags));
-        self.start(number);
+        self.start_binary(number, binary);
         number
     }
 

@@ -13,7 +13,7 @@ use tempfile::NamedTempFile;
 use self::proxy::RecordingProxy;
 use crate::upgrade::assert_no_write_is_lost;
 
-mod proxy;
+pub(crate) mod proxy;
 
 /// Timeout; far longer than any step needs.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,7 +1,7 @@
 //! Upgrades from the real binaries of earlier releases.
 //!
-//! `rolling`, `all_at_once` and `leadership` have the scenarios, and the module of each release runs those that apply to it.
-//! `UPGRADE_NODES="2 3 5"` sets the sizes of the clusters for rolling upgrades; the default is 3.
+//! `rolling`, `all_at_once`, `leadership` and `slow_links` have the scenarios, and the module of each release runs those
+//! that apply to it. `UPGRADE_NODES="2 3 5"` sets the sizes of the clusters for rolling upgrades; the default is 3.
 
 mod all_at_once;
 mod data;
@@ -11,6 +11,7 @@ mod from_8e669a8;
 mod from_b163d1a2;
 mod leadership;
 mod rolling;
+mod slow_links;
 
 use std::net::SocketAddr;
 use std::path::Path;

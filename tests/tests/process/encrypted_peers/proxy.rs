@@ -1,24 +1,32 @@
-//! A proxy for peer ports that records TCP and UDP. Nodes that advertise its address reach each other only through it.
+//! A proxy for peer ports that records TCP and UDP, and can delay TCP. Nodes that advertise its address reach each
+//! other only through it.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_cluster::{BoxStream, Datagrams, Listener, Network, SystemNet};
 use scatterhoard_tests::process::runtime;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 use tokio::runtime::Runtime;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
 
-pub(super) const IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
+pub(crate) const IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
-pub(super) struct RecordingProxy {
+/// Limit of the delayed reads in each direction of a connection. Then the sender has to wait.
+const CHUNKS_MAX: usize = 256;
+
+pub(crate) struct RecordingProxy {
     runtime: Runtime,
     state: Arc<Mutex<State>>,
 }
 
 #[derive(Default)]
 struct State {
+    delay: Duration,
     /// The socket that stands for each node.
     sockets: BTreeMap<SocketAddr, Arc<dyn Datagrams>>,
     /// One for each direction of a connection.
@@ -28,11 +36,19 @@ struct State {
 
 impl RecordingProxy {
     pub(super) fn new() -> Self {
-        Self { runtime: runtime(), state: Arc::default() }
+        Self::with_delay(Duration::ZERO)
+    }
+
+    /// The delay applies to each direction.
+    pub(crate) fn with_delay(delay: Duration) -> Self {
+        Self {
+            runtime: runtime(),
+            state: Arc::new(Mutex::new(State { delay, ..State::default() })),
+        }
     }
 
     /// Forwards the same port of [`IP`] to a node.
-    pub(super) fn forward(&self, node: SocketAddr) {
+    pub(crate) fn forward(&self, node: SocketAddr) {
         let addr = SocketAddr::from((IP, node.port()));
         let listener = self.runtime.block_on(SystemNet.bind_tcp(addr)).expect("the port is free");
         let socket = self.runtime.block_on(SystemNet.bind_udp(addr)).expect("the port is free");
@@ -68,20 +84,31 @@ async fn forward_connections(
     }
 }
 
-async fn copy(
-    mut from: ReadHalf<BoxStream>,
-    mut to: WriteHalf<BoxStream>,
-    state: Arc<Mutex<State>>,
-) {
+async fn copy(mut from: ReadHalf<BoxStream>, to: WriteHalf<BoxStream>, state: Arc<Mutex<State>>) {
     let index = {
         let streams = &mut state.lock().streams;
         streams.push(Vec::new());
         streams.len() - 1
     };
+    let delay = state.lock().delay;
+    let (chunks, delayed) = mpsc::channel(CHUNKS_MAX);
+    tokio::spawn(write_when_due(delayed, to));
     let mut buffer = vec![0; 1 << 16];
     while let Ok(count @ 1..) = from.read(&mut buffer).await {
         state.lock().streams[index].extend_from_slice(&buffer[..count]);
-        if to.write_all(&buffer[..count]).await.is_err() {
+        if chunks.send((Instant::now() + delay, buffer[..count].to_vec())).await.is_err() {
+            break;
+        }
+    }
+}
+
+async fn write_when_due(
+    mut chunks: mpsc::Receiver<(Instant, Vec<u8>)>,
+    mut to: WriteHalf<BoxStream>,
+) {
+    while let Some((due, chunk)) = chunks.recv().await {
+        sleep_until(due).await;
+        if to.write_all(&chunk).await.is_err() {
             break;
         }
     }

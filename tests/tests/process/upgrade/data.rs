@@ -27,7 +27,8 @@ const DATA: [(&str, &str); 12] = [
 ];
 
 /// Errors that an election or a slow disk can cause at any time on a busy machine.
-const PASSING_ERRORS: [&str; 5] = ["CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "MISCONF", "INDOUBT"];
+pub(super) const PASSING_ERRORS: [&str; 5] =
+    ["CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS", "MISCONF", "INDOUBT"];
 
 /// Writes to the databases 0 and 1, and loads a function. Returns what [`read_data`] finds afterwards.
 pub(super) fn write_data(cluster: &Cluster, node: usize) -> Vec<Value> {

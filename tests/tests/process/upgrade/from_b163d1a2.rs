@@ -1,6 +1,6 @@
 //! Upgrades from release 0.1.3, which has cluster version 4.
 
-use super::{all_at_once, leadership, rolling};
+use super::{all_at_once, leadership, rolling, slow_links};
 use crate::release::V0_1_3;
 
 #[test]
@@ -11,6 +11,11 @@ fn a_cluster_is_upgraded_under_load_with_a_kill_and_a_rollback() {
 #[test]
 fn both_releases_elect_each_other_transfer_the_leadership_and_replicate() {
     leadership::in_both_directions(V0_1_3);
+}
+
+#[test]
+fn old_followers_on_slow_links_count_each_increment_once_when_a_new_leader_is_killed() {
+    slow_links::increments_count_once(V0_1_3);
 }
 
 #[test]

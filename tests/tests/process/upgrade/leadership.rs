@@ -11,10 +11,10 @@ use crate::release::Release;
 
 const OLD: usize = 0;
 const SUSPENDED: usize = 1;
-const NEW: usize = 2;
+pub(super) const NEW: usize = 2;
 
 /// The suspended node stays a voter.
-const FLAGS: [&str; 2] = ["--partitions=1", "--replace-after=10m"];
+pub(super) const FLAGS: [&str; 2] = ["--partitions=1", "--replace-after=10m"];
 
 /// On a busy machine, another node can win an election, and a transfer can time out.
 const ATTEMPTS_MAX: usize = 8;
@@ -28,7 +28,7 @@ pub(super) fn in_both_directions(release: Release) {
     let join = format!("--join={}", cluster.ports(OLD).peer());
     assert_eq!(cluster.add_node(&[&FLAGS[..], &[&join, "--min-replicas=2"]].concat()), NEW);
     cluster.wait_ready();
-    let mut mixed = Mixed { cluster, writes_count: 0 };
+    let mut mixed = Mixed::new(cluster);
     for (first, second) in [(OLD, NEW), (NEW, OLD)] {
         let is_elected = (0..ATTEMPTS_MAX).any(|_| mixed.elect(first));
         assert!(is_elected, "node {second} does not elect node {first}");
@@ -37,12 +37,16 @@ pub(super) fn in_both_directions(release: Release) {
     }
 }
 
-struct Mixed {
-    cluster: Cluster,
+pub(super) struct Mixed {
+    pub(super) cluster: Cluster,
     writes_count: usize,
 }
 
 impl Mixed {
+    pub(super) fn new(cluster: Cluster) -> Self {
+        Self { cluster, writes_count: 0 }
+    }
+
     /// Lets the third node lead, and suspends it. Returns true if the candidate has replaced it without a transfer.
     fn elect(&mut self, candidate: usize) -> bool {
         self.cluster.resume(SUSPENDED);
@@ -63,7 +67,7 @@ impl Mixed {
         [TRANSFER, TIMED_OUT].map(|event| self.logged_count(event)) == expected
     }
 
-    fn move_leadership(&mut self, from: &[usize], to: usize) {
+    pub(super) fn move_leadership(&mut self, from: &[usize], to: usize) {
         from.iter().for_each(|&node| self.release_leaderships(node, 10));
         self.release_leaderships(to, 0);
         self.wait_for_leader(to);
