@@ -6,6 +6,7 @@
 
 use std::any::Any;
 use std::sync::Arc;
+use std::time::Duration;
 
 use scatterhoard_ring::{ClusterMap, Generation, GroupId, Origin, ReplicaId};
 
@@ -132,6 +133,13 @@ pub enum TraceEvent<'a> {
         /// The Raft group.
         group: GroupIncarnation,
     },
+    /// A leader does something while entries or appends are in flight.
+    Overlaps {
+        /// The Raft group.
+        group: GroupIncarnation,
+        /// The kind of work.
+        what: Overlap<'a>,
+    },
     /// A client's write was acknowledged.
     Acknowledged {
         /// The Raft group.
@@ -199,6 +207,30 @@ pub enum TraceEvent<'a> {
     },
 }
 
+/// Work of a leader that has entries or appends in flight.
+#[derive(Clone, Copy, Debug)]
+pub enum Overlap<'a> {
+    /// It sends another append to the same follower.
+    Append,
+    /// It proposes another entry.
+    Entry {
+        /// The content of the entry.
+        bytes: &'a [u8],
+        /// Number of the entries in flight before it.
+        earlier_count: usize,
+    },
+    /// It evaluates a script.
+    Script,
+    /// It evaluates a transaction with watched keys.
+    Watch,
+    /// Jobs without effects wait for the entries that they have read.
+    Read,
+    /// A seal waits.
+    Seal,
+    /// An earlier entry has failed.
+    Failure,
+}
+
 /// The content of a log entry.
 #[derive(Clone, Debug)]
 pub enum Payload<'a> {
@@ -222,7 +254,7 @@ mod hooked {
     use std::pin::Pin;
     use std::rc::Rc;
 
-    use super::{Failpoint, GroupId, TraceEvent};
+    use super::{Duration, Failpoint, GroupId, TraceEvent};
 
     /// Observer that a simulation installs.
     pub trait Observer {
@@ -235,6 +267,9 @@ mod hooked {
 
         /// Called before an entry of this group is applied. With true, that fails, and so does the Raft core.
         fn fails_apply(&self, group: GroupId) -> bool;
+
+        /// The part of each round trip that leaders ignore. No simulated link is fast without that, because a tick is too long.
+        fn ignored_round_trip(&self) -> Duration;
     }
 
     thread_local! {
@@ -284,6 +319,15 @@ pub fn is_simulated() -> bool {
     return hooked::observer().is_some();
     #[cfg(not(feature = "simulated"))]
     false
+}
+
+/// The part of each round trip that leaders ignore: zero, except in a simulation.
+#[inline]
+pub(crate) fn ignored_round_trip() -> Duration {
+    #[cfg(feature = "simulated")]
+    return hooked::observer().map_or(Duration::ZERO, |probe| probe.ignored_round_trip());
+    #[cfg(not(feature = "simulated"))]
+    Duration::ZERO
 }
 
 /// Returns true if the simulation lets the next entry of a group fail.

@@ -25,6 +25,7 @@ mod reconfiguration;
 #[cfg(test)]
 mod recorded;
 mod replica;
+mod round_trips;
 mod runtime;
 mod snapshot;
 mod snapshot_receiver;
@@ -48,6 +49,7 @@ pub use replica::{
     CommittedMembers, Leader, LeaderState, ProposeError, RaftReplica, ReadError, ReplicaLag,
     ReplicaSpec, ReplicaStart,
 };
+pub use round_trips::SlowLinks;
 pub use runtime::yield_to_ready_tasks;
 pub use standstills::Standstills;
 pub use state_machine::{Corrupt, MissingPart, SnapshotInstaller, StateMachine};

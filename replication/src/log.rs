@@ -234,26 +234,38 @@ impl Log {
 
     /// Waits until the entry after this index is released.
     pub(crate) async fn wait_released_after(&self, index: u64) {
-        let is_released = |inner: &Inner| inner.released_index > index;
+        let is_released = |inner: &Inner| (inner.released_index > index).then_some(());
         self.wait_until(is_released, |inner| &mut inner.release_waiters).await;
     }
 
     /// Waits for an entry with a larger index.
     pub(crate) async fn wait_for_entry_after(&self, index: u64) {
-        let has_grown =
-            |inner: &Inner| inner.entries.back().is_some_and(|entry| entry.log_id.index > index);
+        let has_grown = |inner: &Inner| (inner.entries.back()?.log_id.index > index).then_some(());
         self.wait_until(has_grown, |inner| &mut inner.append_waiters).await;
     }
 
-    async fn wait_until(
+    /// Waits until the last entry with a payload has this very one, not only equal bytes. Returns its index.
+    pub(crate) async fn wait_for_payload(&self, payload: &[u8]) -> u64 {
+        let find = |inner: &Inner| {
+            let (index, last) =
+                inner.entries.iter().rev().find_map(|entry| match &entry.payload {
+                    EntryPayload::Normal(it) => Some((entry.log_id.index, &it.0[..])),
+                    EntryPayload::Blank | EntryPayload::Membership(_) => None,
+                })?;
+            std::ptr::eq(last, payload).then_some(index)
+        };
+        self.wait_until(find, |inner| &mut inner.append_waiters).await
+    }
+
+    async fn wait_until<T>(
         &self,
-        condition: impl Fn(&Inner) -> bool,
+        find: impl Fn(&Inner) -> Option<T>,
         wakers: impl for<'i> Fn(&'i mut Inner) -> &'i mut Vec<Waker>,
-    ) {
+    ) -> T {
         poll_fn(|cx| {
             let mut inner = self.0.lock();
-            if condition(&inner) {
-                return Poll::Ready(());
+            if let Some(found) = find(&inner) {
+                return Poll::Ready(found);
             }
             // Store one waker for each task: a task that stopped waiting may wait again before the log grows.
             let wakers = wakers(&mut inner);
@@ -262,7 +274,7 @@ impl Log {
             }
             Poll::Pending
         })
-        .await;
+        .await
     }
 }
 

@@ -3,9 +3,10 @@
 //! All followers get each entry at once. Sending to the second one less often would save CPU, but a recovery from that
 //! replica would lose more writes.
 
+mod session;
+
 use std::future::Future;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -25,31 +26,23 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::{ConnectionClass, Peers, RpcError, Target, prefault};
 use scatterhoard_ring::{NodeId, ReplicaId};
 use tokio::sync::watch;
-use tokio::time::{Instant, Sleep};
+use tokio::time::Instant;
 
 use crate::codec::{self, Header};
-use crate::commit_delay::CommitDelay;
 use crate::copy::durability::{DiskReport, Durability};
 use crate::copy::tap::Taps;
+use crate::failpoints;
 use crate::leader_health::{NodeHealth, Symptoms, marks_appends};
 use crate::lease::AtomicLease;
 use crate::log::Log;
 use crate::message_kind::RaftMessageKind;
 use crate::pressure::{self, PressureReport};
 use crate::raft::{LogEntry, LogId, ReplicaNode, Snapshot, Types, Vote};
+use crate::round_trips::RoundTrips;
 use crate::snapshot;
 use crate::state_machine::SnapshotHandle;
 use crate::transfer_progress::Transfers;
 use crate::transfer_rate::RateLimit;
-
-/// Limits of the time that a new commit index waits for the next entry. A message without entries costs as much
-/// as one with an entry. The delay affects only followers, which serve no requests.
-const COMMIT_DELAY_MIN: Duration = Duration::from_millis(10);
-const COMMIT_DELAY_MAX: Duration = Duration::from_millis(50);
-
-/// Number of requests at the start of a session that do not wait for entries. A probe is a single request,
-/// and its session must end at once; the second request sends the commit index from before the session.
-const PROMPT_REQUESTS_COUNT: u64 = 2;
 
 /// Larger messages use the bulk connection, so that they do not delay heartbeats.
 const CONTROL_BYTES_MAX: usize = 64 * 1024;
@@ -95,6 +88,7 @@ pub(crate) struct RaftClients {
     /// Memory that followers' nodes lack.
     pub(crate) pressure: pressure::FollowerPressure,
     pub(crate) durability: Arc<Durability>,
+    pub(crate) round_trips: Arc<Mutex<RoundTrips>>,
     pub(crate) heartbeats: HeartbeatRules,
 }
 
@@ -116,6 +110,7 @@ pub(crate) struct RaftClient {
     symptoms: watch::Receiver<Symptoms>,
     pressure: pressure::FollowerPressure,
     durability: Arc<Durability>,
+    round_trips: Arc<Mutex<RoundTrips>>,
     node: NodeId,
     /// Set if this client sends heartbeats, and nothing else.
     heartbeats: Option<HeartbeatRules>,
@@ -133,6 +128,7 @@ impl RaftNetworkFactory<Types> for RaftClients {
             symptoms: self.symptoms.clone(),
             pressure: self.pressure.clone(),
             durability: Arc::clone(&self.durability),
+            round_trips: Arc::clone(&self.round_trips),
             node: target_node.node,
             heartbeats: None,
         }
@@ -283,11 +279,31 @@ impl RaftClient {
         if rules.paused_term.load(Ordering::Relaxed) == request.vote.leader_id.term {
             return failure("heartbeats are paused");
         }
+        let sent_at = Instant::now();
         let result = tokio::time::timeout(rules.timeout, self.append(&request)).await;
+        if let Ok(Ok(_)) = result {
+            let now = Instant::now();
+            let time = (now - sent_at).saturating_sub(failpoints::ignored_round_trip());
+            self.round_trips.lock().record(self.header.target, time, now);
+        }
         result.unwrap_or_else(|_| failure("the heartbeat timed out"))
     }
 
+    fn append_kind(&self) -> RaftMessageKind {
+        let (symptoms, event_loop) = (*self.symptoms.borrow(), *self.transport.health.lock());
+        let is_marked = marks_appends(symptoms, event_loop, &self.lease);
+        if is_marked { RaftMessageKind::MarkedAppend } else { RaftMessageKind::Append }
+    }
+
     async fn append(&self, request: &AppendEntriesRequest<Types>) -> Rpc<AppendResult<Types>> {
+        self.append_as(self.append_kind(), request).await
+    }
+
+    async fn append_as(
+        &self,
+        kind: RaftMessageKind,
+        request: &AppendEntriesRequest<Types>,
+    ) -> Rpc<AppendResult<Types>> {
         let size = codec::append_size(request);
         let class =
             if size > CONTROL_BYTES_MAX { ConnectionClass::Bulk } else { ConnectionClass::Control };
@@ -295,9 +311,6 @@ impl RaftClient {
         let mut body = BytesMut::with_capacity(size);
         self.header.encode(&mut body);
         codec::encode_append(&mut body, request);
-        let (symptoms, event_loop) = (*self.symptoms.borrow(), *self.transport.health.lock());
-        let is_marked = marks_appends(symptoms, event_loop, &self.lease);
-        let kind = if is_marked { RaftMessageKind::MarkedAppend } else { RaftMessageKind::Append };
         let call = self.transport.call(self.node, class, kind, body.freeze());
         let mut reply = call.await.map_err(|error| to_raft_error(&error))?;
         let result = codec::decode_append_result(&mut reply).map_err(|error| malformed(&error))?;
@@ -319,76 +332,6 @@ impl RaftClient {
             return Err(RPCError::Network(NetworkError::new(&error)));
         }
         Ok(result)
-    }
-}
-
-/// Sends appends to one follower, one at a time: the next request is taken after the response to the previous
-/// one.
-///
-/// With only one append in flight, entries that arrive meanwhile are sent together. Appends also keep their order, although
-/// large ones use another connection.
-struct Session<'s, S> {
-    sender: &'s RaftClient,
-    input: S,
-    requests_count: u64,
-    /// Index of the last entry that was sent to the follower.
-    sent_index: u64,
-    /// The time at which that request was taken.
-    sent_at: Instant,
-    commit_timer: Pin<Box<Sleep>>,
-    commit_delay: CommitDelay,
-}
-
-impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Session<'_, S> {
-    async fn next(mut self) -> Option<(Rpc<AppendResult<Types>>, Self)> {
-        if self.requests_count >= PROMPT_REQUESTS_COUNT {
-            self.wait_for_entries().await;
-        }
-        let mut request = self.input.next().await?;
-        (self.requests_count, self.sent_at) = (self.requests_count + 1, Instant::now());
-        request.leader_commit = self.commit_delay.commit_for(&request, self.sent_at);
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.sent_index = last.map_or(0, |log_id| log_id.index);
-        let before = request.prev_log_id.map_or(0, |log_id| log_id.index);
-        let (log, has_entries) = (&self.sender.log, !request.entries.is_empty());
-        let append = async {
-            // Released entries have lost their payload.
-            if has_entries && !log.is_kept_after(before) {
-                None
-            } else if self.requests_count == 1 {
-                Some(Box::pin(self.sender.probe(&request)).await)
-            } else {
-                Some(self.sender.append(&request).await)
-            }
-        };
-        let result = tokio::select! {
-            biased;
-            result = append => result,
-            // openraft does not purge entries while it sends them to a follower, so the session must end.
-            () = log.wait_released_after(before), if has_entries => None,
-        };
-        let too_far_behind = || {
-            let error =
-                AnyError::error("the log no longer has the entries that the follower needs");
-            Err(RPCError::Unreachable(Unreachable::new(&error)))
-        };
-        Some((result.unwrap_or_else(too_far_behind), self))
-    }
-
-    /// Waits for an entry to send, but not longer than a new commit index may wait.
-    ///
-    /// The next write of a client at another node arrives one round trip later. It must not wait for a message that
-    /// has only the commit index.
-    async fn wait_for_entries(&mut self) {
-        let now = Instant::now();
-        let round_trip = now.saturating_duration_since(self.sent_at);
-        let delay = (round_trip + round_trip / 4).clamp(COMMIT_DELAY_MIN, COMMIT_DELAY_MAX);
-        self.commit_timer.as_mut().reset(now + delay);
-        tokio::select! {
-            biased;
-            () = self.sender.log.wait_for_entry_after(self.sent_index) => {}
-            () = self.commit_timer.as_mut() => {}
-        }
     }
 }
 
@@ -416,17 +359,7 @@ impl RaftNetworkV2<Types> for RaftClient {
             let results = input.then(move |request| sender.heartbeat(request, rules)).boxed();
             return std::future::ready(Ok(results)).boxed();
         }
-        let session = Session {
-            sender,
-            input,
-            requests_count: 0,
-            sent_index: 0,
-            sent_at: Instant::now(),
-            commit_timer: Box::pin(tokio::time::sleep(COMMIT_DELAY_MIN)),
-            commit_delay: CommitDelay::new(Instant::now()),
-        };
-        let results = futures_util::stream::unfold(session, Session::next).boxed();
-        std::future::ready(Ok(results)).boxed()
+        std::future::ready(Ok(session::run(sender, input).boxed())).boxed()
     }
 
     async fn vote(
@@ -551,6 +484,7 @@ mod tests {
             lease,
             symptoms: watch::channel(Symptoms::default()).1,
             pressure,
+            round_trips: Arc::default(),
             node,
             heartbeats: None,
         }

@@ -34,6 +34,7 @@ use crate::log::Log;
 use crate::network::{HeartbeatRules, RaftClients, RaftTransport};
 use crate::pressure;
 use crate::raft::{self, ApplyResult, Payload, Raft, ReplicaNode, epoch_of};
+use crate::round_trips::{RoundTrips, SlowLinks};
 use crate::runtime::Executor;
 use crate::state_machine::{Applier, ApplyTurns, Corrupt, StateMachine};
 use crate::{RaftTimers, compaction};
@@ -185,6 +186,7 @@ pub struct RaftReplica {
     pub(crate) lease: Arc<AtomicLease>,
     /// The term in which this leader [pauses its heartbeats](heartbeats) now, or 0.
     paused_term: Arc<AtomicU64>,
+    round_trips: Arc<Mutex<RoundTrips>>,
     /// Voters of the membership in force.
     voters_count: AtomicUsize,
     /// No lease without a deadline is granted in this term or an earlier one: the sole voter has requested
@@ -227,8 +229,6 @@ impl RaftReplica {
     ) -> Arc<Self> {
         let initial = origin.map(reshape::initial_state);
         let log = Log::starting_after(initial.as_ref().and_then(|meta| meta.last_log_id));
-        let pressure = pressure::FollowerPressure::default();
-        let ticker = transport.peers.ticker();
         let lease = Arc::new(AtomicLease::new(Instant::now()));
         let health = LeaderHealth::new(unfit_nodes, Instant::now());
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
@@ -236,6 +236,7 @@ impl RaftReplica {
         let durability = Arc::new(Durability::new(applier.clone()));
         let (paused_term, timeout) = (Arc::default(), spec.timers.election_max());
         let senders = RaftClients {
+            round_trips: Arc::default(),
             heartbeats: HeartbeatRules { paused_term: Arc::clone(&paused_term), timeout },
             durability: Arc::clone(&durability),
             transport: transport.clone(),
@@ -243,7 +244,7 @@ impl RaftReplica {
             log: log.clone(),
             lease: Arc::clone(&lease),
             symptoms: health.symptoms(),
-            pressure: pressure.clone(),
+            pressure: pressure::FollowerPressure::default(),
         };
         failpoints::emit(|| TraceEvent::Opened { group: incarnation, replica });
         if let Some(origin) = origin {
@@ -251,7 +252,7 @@ impl RaftReplica {
         }
         let config = raft::config(spec.timers);
         let raft = executor
-            .scope(Raft::new(spec.replica, config, senders, log.clone(), applier))
+            .scope(Raft::new(spec.replica, config, senders.clone(), log.clone(), applier))
             .await
             .expect("opening an in-memory log cannot fail");
         Arc::new(Self {
@@ -262,10 +263,11 @@ impl RaftReplica {
             state_machine,
             log,
             durability,
-            ticker,
-            pressure,
+            ticker: transport.peers.ticker(),
+            pressure: senders.pressure,
             lease,
             paused_term,
+            round_trips: senders.round_trips,
             voters_count: AtomicUsize::new(0),
             sole_lease_revoked_term: AtomicU64::new(0),
             sole_after: AtomicU64::new(u64::MAX),
@@ -406,6 +408,18 @@ impl RaftReplica {
                 | Err(_) => Err(ProposeError::InDoubt),
             }
         })
+    }
+
+    /// Waits until the payload of the last proposal is in the local log, and returns its index. Later proposals in the same
+    /// term are then committed only together with it. The wait may never end if the proposal has its outcome.
+    pub async fn wait_appended(&self, payload: &Bytes) -> u64 {
+        self.log.wait_for_payload(payload).await
+    }
+
+    /// The round trips of this leader, if its majority needs a slow link.
+    #[must_use]
+    pub fn slow_links(&self) -> Option<SlowLinks> {
+        (self.voters_count() > 1).then(|| self.round_trips.lock().slow_links)?
     }
 
     /// The leader lease to take before a read. [`Self::is_lease_valid`] must confirm it after the read.

@@ -30,6 +30,8 @@ impl RaftReplica {
                     (led_term, elected_at) = (vote.leader_id.term, Instant::now());
                 }
                 self.ticker.tick(self.spec.timers.heartbeat()).await;
+                let membership = Arc::clone(&changes.borrow().membership_config);
+                self.round_trips.lock().update(membership.voter_ids(), Instant::now());
                 let acked = self.raft.metrics().borrow_watched().last_quorum_acked;
                 let silence = acked.map_or_else(|| elected_at.elapsed(), |at| at.elapsed());
                 let pauses =

@@ -124,6 +124,12 @@ impl Cluster {
         ClusterBuilder::new(count)
     }
 
+    /// See [`ClusterBuilder::slow_links`].
+    #[must_use]
+    pub fn has_slow_links(&self) -> bool {
+        self.invariants.has_slow_links()
+    }
+
     // Client requests.
 
     /// The port that a node has at 6379: with `--standalone`, the any-key port. The test's client uses it.

@@ -36,6 +36,9 @@ use super::clock::elapsed;
 use super::process;
 pub use coverage::Coverage;
 
+/// Longer than a round trip without faults. If nodes ignore this time, they treat the links as they treat loopback.
+const HEALTHY_ROUND_TRIP: Duration = Duration::from_millis(20);
+
 /// Identifies the process of an event. A host runs several processes, one after the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct ProcessId {
@@ -76,6 +79,7 @@ struct State {
     handed_over_by: Option<usize>,
     /// A host, and the group whose next entry fails there.
     failing_core: Option<(usize, GroupId)>,
+    has_slow_links: bool,
     handovers: handovers::Handovers,
     memberships: memberships::Memberships,
     replicas: replicas::Replicas,
@@ -99,7 +103,7 @@ fn invariants() -> Vec<Box<dyn Invariant>> {
 
 impl Invariants {
     /// Starts to observe the processes on this thread.
-    pub(super) fn begin() -> Self {
+    pub(super) fn begin(has_slow_links: bool) -> Self {
         let state = State {
             invariants: invariants(),
             process_numbers: BTreeMap::new(),
@@ -108,6 +112,7 @@ impl Invariants {
             acknowledged_by: None,
             handed_over_by: None,
             failing_core: None,
+            has_slow_links,
             handovers: handovers::Handovers::default(),
             memberships: memberships::Memberships::default(),
             replicas: replicas::Replicas::default(),
@@ -234,6 +239,10 @@ impl Invariants {
         std::mem::replace(&mut self.0.borrow_mut().failing_core, core).is_some()
     }
 
+    pub(super) fn has_slow_links(&self) -> bool {
+        self.0.borrow().has_slow_links
+    }
+
     /// Event counts so far.
     pub(super) fn counts(&self) -> Coverage {
         self.0.borrow().counts.clone()
@@ -291,6 +300,10 @@ impl Observer for Invariants {
     fn fails_apply(&self, group: GroupId) -> bool {
         let core = process::running_host().map(|host| (host, group));
         self.0.borrow_mut().failing_core.take_if(|it| Some(*it) == core).is_some()
+    }
+
+    fn ignored_round_trip(&self) -> Duration {
+        if self.has_slow_links() { Duration::ZERO } else { HEALTHY_ROUND_TRIP }
     }
 }
 

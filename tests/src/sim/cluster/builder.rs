@@ -34,6 +34,7 @@ pub struct ClusterBuilder {
     by_hand: bool,
     /// Nodes join by host names, which do not resolve at first.
     pods: bool,
+    has_slow_links: bool,
 }
 
 impl ClusterBuilder {
@@ -45,7 +46,7 @@ impl ClusterBuilder {
             active_defrag: false,
             ..Config::default()
         };
-        Self { count, clients: 0, config, by_hand: false, pods: false }
+        Self { count, clients: 0, config, by_hand: false, pods: false, has_slow_links: false }
     }
 
     /// Replaces all settings of the nodes.
@@ -169,6 +170,13 @@ impl ClusterBuilder {
         self
     }
 
+    /// With true, the nodes treat their links as slow, so log entries overlap. By default they do so only while a fault
+    /// delays messages. The latency is the same in both cases.
+    #[must_use]
+    pub fn slow_links(self, has_slow_links: bool) -> Self {
+        Self { has_slow_links, ..self }
+    }
+
     /// Number of client hosts, in addition to the test's own.
     #[must_use]
     pub fn clients(mut self, count: usize) -> Self {
@@ -207,7 +215,7 @@ impl ClusterBuilder {
             test_client: None,
             trace,
             events: Vec::new(),
-            invariants: Invariants::begin(),
+            invariants: Invariants::begin(self.has_slow_links),
             armed_pause: None,
             planned_outage: None,
             turn_work_max: 0,

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use scatterhoard_replication::failpoints::TraceEvent;
+use scatterhoard_replication::failpoints::{Overlap, TraceEvent};
 use scatterhoard_ring::GroupId;
+use scatterhoard_store::{Expiry, LogEntry, LoggedStep, Write};
 
 /// Number of occurrences by event name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,6 +92,7 @@ impl Coverage {
             TraceEvent::CoreFailed { .. } => self.add("Raft cores that died"),
             TraceEvent::Evicted { .. } => self.add("keys evicted"),
             TraceEvent::Dropped { .. } => self.add("replicas dropped"),
+            TraceEvent::Overlaps { what, .. } => self.on_overlap(what),
             TraceEvent::MapChanged { .. }
             | TraceEvent::Opened { .. }
             | TraceEvent::Proposes { .. }
@@ -101,6 +103,37 @@ impl Coverage {
             | TraceEvent::Bootstrapped { .. } => {}
         }
     }
+
+    fn on_overlap(&mut self, what: &Overlap<'_>) {
+        match what {
+            Overlap::Append => self.add("overlap: appends"),
+            Overlap::Entry { bytes, earlier_count } => {
+                self.add("overlap: entries");
+                self.add(&format!("overlap: entries behind {earlier_count}"));
+                if changes_deadline(bytes) {
+                    self.add("overlap: deadlines");
+                }
+            }
+            Overlap::Script => self.add("overlap: scripts"),
+            Overlap::Watch => self.add("overlap: WATCH"),
+            Overlap::Read => self.add("overlap: reads"),
+            Overlap::Seal => self.add("overlap: seals"),
+            Overlap::Failure => self.add("overlap: failures"),
+        }
+    }
+}
+
+/// Returns true if an entry has `EXPIRE`, `PERSIST`, or `SET` with a deadline.
+fn changes_deadline(entry: &[u8]) -> bool {
+    LogEntry::parse(entry).expect("a leader proposes valid entries").steps().any(|step| {
+        let Ok(LoggedStep::Write(step)) = step else { return false };
+        matches!(
+            step.write,
+            Write::Expire { .. }
+                | Write::Persist { .. }
+                | Write::Set { expiry: Expiry::At(_) | Expiry::After(_), .. }
+        )
+    })
 }
 
 impl fmt::Display for Coverage {
