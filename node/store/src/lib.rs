@@ -46,7 +46,7 @@ pub use observe::hit_ratio::{HitCurve, HitEstimator, MEMORY_FACTORS, ReadCounts}
 pub use observe::removals::{Removal, RemovalCause};
 pub use observe::watch::Watch;
 pub use offload::detached::{DetachedKeys, MeasuredReply, SHORT_READ_ELEMENTS_MAX};
-pub use offload::overlay::{ImageTooLarge, Overlay};
+pub use offload::overlay::{ImageTooLarge, Overlay, ReplayBudget};
 pub use offload::rehearsal::{Rehearsal, Rehearsed};
 pub use offload::slices::{MANY_KEYS_COUNT, SLICE_KEYS_COUNT};
 pub use offload::work::WriteCost;

@@ -111,6 +111,12 @@ impl EntryScope {
         self.index << 1 | u64::from(!self.is_logged)
     }
 
+    /// As [`Store::scope_of`], for a store that has the time of this scope and these versions.
+    pub(crate) fn followed_by(self, entry: &LogEntry<'_>, versions: Versions) -> Self {
+        let stamp = self.stamp.max(entry.timestamp());
+        Self { entry_version: entry.version(), stamp, version: versions.next(stamp), ..self }
+    }
+
     /// The scope for the step with this number.
     pub(crate) fn of_step(self, number: u64) -> Self {
         Self { version: self.version + number, ..self }

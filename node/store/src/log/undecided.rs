@@ -6,7 +6,7 @@ use scatterhoard_ring::Slot;
 
 use crate::{LogEntry, LoggedStep, Store, UnixMillis};
 
-/// The time of the entries, and the slots that they write.
+/// The time of the oldest entry, and the slots that all write.
 pub(crate) struct Undecided {
     time: UnixMillis,
     slots: BTreeSet<Slot>,
@@ -46,10 +46,11 @@ impl Store {
             && self.slot_table(slot).deadline_min() < u64::MAX
     }
 
-    /// The time of the entries, if any slot is undecided. A read of many slots that uses it omits no key that may stay.
+    /// A time between the applied entries and the others, if any slot is undecided.
+    /// A read of many slots that uses it omits no key that may stay.
     #[must_use]
     pub fn undecided_time(&self) -> Option<UnixMillis> {
         let Undecided { time, slots } = self.undecided.as_ref()?;
-        slots.iter().any(|&slot| self.is_undecided(slot)).then_some(*time)
+        slots.iter().any(|&slot| self.is_undecided(slot)).then_some(self.stamp.max(*time))
     }
 }

@@ -14,7 +14,8 @@ const NAMES_BYTES_MIN: usize = 1024;
 /// The changes that an overlay has made to one key.
 #[derive(Clone, Copy)]
 pub(super) struct KeyChanges {
-    pub(super) last_step: usize,
+    /// `None`: a step of an earlier entry.
+    pub(super) last_step: Option<usize>,
     pub(super) strongest: Change,
 }
 
@@ -57,7 +58,12 @@ impl CopiedKeys {
         let found = self.keys.find_mut(hash.0, |it| self.names[it.name.clone()] == *key);
         let changes = &mut found.expect("each key of a write is prepared").changes;
         let strongest = changes.map_or(change, |it| it.strongest.max(change));
-        *changes = Some(KeyChanges { last_step: step, strongest });
+        *changes = Some(KeyChanges { last_step: Some(step), strongest });
+    }
+
+    /// Keeps the changes, but not the numbers of their steps, which start again.
+    pub(super) fn end_entry(&mut self) {
+        self.keys.iter_mut().flat_map(|it| &mut it.changes).for_each(|it| it.last_step = None);
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &[u8]> {

@@ -7,8 +7,11 @@
 //! pending writes to databases. Rejected: writing to the store and undoing it, which needs the store locked for the
 //! whole script.
 
+mod replay;
+
 use scatterhoard_ring::Slot;
 
+pub use self::replay::ReplayBudget;
 use super::copied_keys::{CopiedKeys, KeyChanges};
 use crate::collection::tree::Tree;
 use crate::observe::events::RecordedEvents;
@@ -35,7 +38,7 @@ const IMAGE_BYTES_MIN: usize = 8 << 20;
 pub struct ImageTooLarge;
 
 /// The state of a store after the first steps of its next log entry. All methods need the same store, which must
-/// not apply an entry in between, and keys of its slots.
+/// apply only [replayed](Self::after) entries in between, and keys of its slots.
 pub struct Overlay {
     table: SlotTable,
     /// The keys for which `table` replaces the store, each with its changes.
@@ -188,7 +191,7 @@ impl Overlay {
     /// Returns true if this step is the last one that has changed the key.
     #[must_use]
     pub fn has_changed(&self, key: &[u8], step: usize) -> bool {
-        self.changes_of(key).is_some_and(|it| it.last_step == step)
+        self.changes_of(key).is_some_and(|it| it.last_step == Some(step))
     }
 
     fn changes_of(&self, key: &[u8]) -> Option<KeyChanges> {

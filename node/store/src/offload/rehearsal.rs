@@ -14,7 +14,7 @@ use scatterhoard_ring::{Slot, SlotRange};
 pub(crate) use self::scratch::{Effect, Scratch};
 use crate::log::step_class::StepClass;
 use crate::observe::events::EventFilter;
-use crate::offload::work::LONG_WORK_BYTES;
+use crate::offload::work::{COLLECTION_FACTOR, LONG_WORK_BYTES, LoggedCost};
 use crate::store::EntryScope;
 use crate::{LogEntry, LoggedStep, Overlay, SnapshotInstall, Step, Store, keys_of_write};
 
@@ -79,6 +79,17 @@ impl Store {
         entry.has_many_keys() || self.long_steps(scope, entry).is_some()
     }
 
+    /// As [`Self::is_long_entry`], and also if it puts a large collection under a key. Until it is applied, a long entry
+    /// that uses this key seems short.
+    #[must_use]
+    pub fn may_begin_long_work(&self, entry: &LogEntry<'_>) -> bool {
+        let is_long = |(_, cost): (_, LoggedCost)| {
+            cost.work_bytes.max(cost.created_bytes * COLLECTION_FACTOR) >= LONG_WORK_BYTES
+        };
+        let scope = self.scope_of(self.applied_index + 1, entry);
+        entry.has_many_keys() || self.expensive_steps(scope, entry).is_none_or(is_long)
+    }
+
     /// Keeps the result of a rehearsal for the application of its entry. Returns the result that it replaces, or this one
     /// if it is outdated: dropping them may take long.
     #[must_use]
@@ -101,6 +112,16 @@ impl Store {
 
     /// The numbers of the expensive steps, if they take long together.
     fn long_steps(&self, scope: EntryScope, entry: &LogEntry<'_>) -> Option<Vec<u64>> {
+        let (numbers, cost) = self.expensive_steps(scope, entry)?;
+        (cost.work_bytes >= LONG_WORK_BYTES).then_some(numbers)
+    }
+
+    /// Their numbers and their total cost. `None`: the entry is invalid.
+    fn expensive_steps(
+        &self,
+        scope: EntryScope,
+        entry: &LogEntry<'_>,
+    ) -> Option<(Vec<u64>, LoggedCost)> {
         let (mut numbers, mut total, mut position) = (Vec::new(), 0, 0);
         // Upper bound of the collections that earlier steps have created from others.
         let mut moved_bytes = 0;
@@ -123,7 +144,7 @@ impl Store {
                 total += cost.work_bytes;
             }
         }
-        (total >= LONG_WORK_BYTES).then_some(numbers)
+        Some((numbers, LoggedCost { work_bytes: total, created_bytes: moved_bytes }))
     }
 
     /// The long steps that can be rehearsed, with the earlier ones on which they depend, and the keys of all of them.

@@ -23,7 +23,7 @@ use crate::{
 /// Cost of a decompressed byte, and of a cell in the table of `LCS`.
 const LOOP_FACTOR: usize = 4;
 /// Cost of a byte of a collection whose elements are searched, combined or removed one by one.
-const COLLECTION_FACTOR: usize = 8;
+pub(super) const COLLECTION_FACTOR: usize = 8;
 /// Cost of the digest of a large value.
 const DIGEST_BYTES: usize = 16 << 20;
 /// Writes of this cost take a few milliseconds. Longer ones do not run on the event loop.
@@ -265,7 +265,7 @@ impl Reader<'_> {
     }
 
     /// The cost of a write if any of its collections may also have `new_bytes` more.
-    fn logged_cost(&self, write: &Write<'_>, new_bytes: usize) -> LoggedCost {
+    pub(super) fn logged_cost(&self, write: &Write<'_>, new_bytes: usize) -> LoggedCost {
         let bytes = self.processed_bytes(write).saturating_add(write.extent().bytes_of(new_bytes));
         let first_item = || self.find(keys_of_write(write).next()?);
         let (created_bytes, other_work_bytes) = match write.describe().cost {
