@@ -275,9 +275,15 @@ impl PartitionClock {
 
     /// Restarts the clock: at `now` it shows `start`, or the latest returned time if that is later.
     pub(crate) fn start(&self, now: Instant, start: UnixMillis) {
-        let raise = |latest: u64| latest.max(start.millis() | latest & HELD);
-        let before = self.latest.update(Ordering::SeqCst, Ordering::SeqCst, raise);
-        self.set(now, UnixMillis::new(raise(before) & !HELD));
+        self.raise(start);
+        self.set(now, UnixMillis::new(self.latest.load(Ordering::SeqCst) & !HELD));
+    }
+
+    /// Lets [`Self::at`] return no earlier time, even while the clock is held.
+    pub(crate) fn raise(&self, time: UnixMillis) {
+        let raise =
+            |latest: u64| (latest & !HELD < time.millis()).then_some(time.millis() | latest & HELD);
+        let _is_later = self.latest.try_update(Ordering::SeqCst, Ordering::SeqCst, raise);
     }
 
     /// Stops the time of [`Self::at`] until [`Self::release`], and returns it.

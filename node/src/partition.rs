@@ -38,6 +38,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use scatterhoard_replication::failpoints::{self, Overlap, TraceEvent};
 use scatterhoard_replication::{LeaderLease, RaftReplica, ReadError};
 use scatterhoard_ring::{Epoch, PartitionId, ReplicaId, Slot, SlotRange};
 use scatterhoard_store::{MeasuredReply, Read, Reply, RequestId, Store, UnixMillis, Write};
@@ -456,6 +457,11 @@ impl Partition {
 
     pub(crate) fn long_writes(&self) -> &Arc<LongWrites> {
         &self.background.long_writes
+    }
+
+    /// Reports work beside entries in flight to a simulation.
+    pub(crate) fn trace_overlap(&self, what: Overlap<'_>) {
+        failpoints::emit(|| TraceEvent::Overlaps { group: self.group.spec().incarnation(), what });
     }
 
     /// The time of reads, while this replica leads.

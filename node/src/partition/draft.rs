@@ -9,14 +9,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::{CrossSlot, Split, keys_of_write, slot_of_write, split_write};
+use scatterhoard_replication::failpoints;
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
     DetachedKeys, EntryVersion, LogEntry, LoggedStep, MANY_KEYS_COUNT, MoveRecord, OpError,
-    Overlay, PREFETCH_KEYS_MAX, PrefetchedAccess, Read, Receipt, Reply, SLICE_KEYS_COUNT, Sort,
-    SortPhase, Store, UnixMillis, Write, encode_flush, encode_receipt, encode_write, prefetch_keys,
+    Overlay, PREFETCH_KEYS_MAX, PrefetchedAccess, Read, Receipt, ReplayBudget, Reply,
+    SLICE_KEYS_COUNT, Sort, SortPhase, Store, UnixMillis, Write, encode_flush, encode_receipt,
+    encode_write, prefetch_keys,
 };
 
 use super::admission::Admitted;
@@ -52,6 +55,8 @@ pub(crate) enum NotLogged {
 /// A log entry under construction.
 pub(crate) struct Draft {
     store: Arc<Mutex<Store>>,
+    /// The entries in flight, with their indexes.
+    earlier: Vec<(u64, Bytes)>,
     overlay: Overlay,
     entry: Vec<u8>,
     steps_count: usize,
@@ -64,6 +69,23 @@ pub(crate) struct Draft {
     has_move_locks: bool,
     /// True after a record of `MOVE`. No step may follow it, because only the store shows which keys are locked.
     pub(super) is_closed: bool,
+    pub(super) replies: DraftedReplies,
+}
+
+/// The replies to the writes that are logged as they are, with the numbers of their steps. Only a simulation records them.
+#[derive(Default)]
+pub(super) struct DraftedReplies(Vec<(usize, Reply<'static>)>);
+
+impl DraftedReplies {
+    /// Compares them with the replies of the applied entry.
+    pub(super) fn assert_applied(&self, applied: &[Reply<'static>]) {
+        for (step, drafted) in &self.0 {
+            // A snapshot may contain the step already.
+            if applied[*step] != Reply::Error(OpError::InDoubt) {
+                assert_eq!(*drafted, applied[*step], "a step has the reply that its job has seen");
+            }
+        }
+    }
 }
 
 /// The size of a draft. It also identifies a state to return to.
@@ -81,14 +103,21 @@ pub(crate) struct DraftSize {
 }
 
 impl Draft {
-    /// Continues an entry that has a header, and may have evictions or the steps of an earlier draft. It must be
-    /// the next one that the store applies.
-    pub(crate) fn new(store: Arc<Mutex<Store>>, entry: Vec<u8>) -> Self {
+    /// Continues an entry that has a header, and may have evictions or the steps of an earlier draft. The store must apply
+    /// it directly after the `earlier` ones. `None`: these cannot be [replayed](Overlay::after).
+    pub(crate) fn new(
+        store: Arc<Mutex<Store>>,
+        earlier: Vec<(u64, Bytes)>,
+        entry: Vec<u8>,
+        budget: ReplayBudget,
+    ) -> Option<Self> {
         let parsed = LogEntry::parse(&entry).expect("the proposer has encoded the header");
-        let overlay = Overlay::for_entry(&store.lock(), &parsed);
+        let replayed = earlier.iter().map(|(index, bytes)| (*index, &bytes[..]));
+        let overlay = Overlay::after(&store.lock(), replayed, &parsed, budget)?;
         let has_move_locks = store.lock().has_move_locks();
         let mut draft = Self {
             store,
+            earlier,
             overlay,
             entry: Vec::new(),
             steps_count: 0,
@@ -98,6 +127,7 @@ impl Draft {
             has_move_locks,
             is_closed: false,
             no_touch: false,
+            replies: DraftedReplies::default(),
         };
         for step in parsed.steps() {
             match step {
@@ -108,7 +138,17 @@ impl Draft {
             }
             draft.steps_count += 1;
         }
-        Self { entry, weight: 0, ..draft }
+        Some(Self { entry, weight: 0, ..draft })
+    }
+
+    /// Returns true if it follows entries in flight. A request may then use only keys that it names, and not for long.
+    pub(crate) fn overlaps(&self) -> bool {
+        !self.earlier.is_empty()
+    }
+
+    /// Returns true if an entry in flight has made the last change of a key.
+    pub(crate) fn is_in_flight(&self, key: &[u8]) -> bool {
+        self.overlay.has_replayed_change(key)
     }
 
     pub(crate) fn into_entry(self) -> Vec<u8> {
@@ -141,11 +181,16 @@ impl Draft {
             let mut entry = std::mem::take(&mut self.entry);
             entry.truncate(size.bytes);
             let (weight, is_sending_snapshot) = (size.weight, self.is_sending_snapshot);
+            self.replies.0.retain(|&(step, _)| step < size.steps_count);
+            let earlier = std::mem::take(&mut self.earlier);
+            let replayed =
+                Self::new(Arc::clone(&self.store), earlier, entry, ReplayBudget::UNLIMITED);
             *self = Self {
+                replies: std::mem::take(&mut self.replies),
                 weight,
                 is_sending_snapshot,
                 no_touch: self.no_touch,
-                ..Self::new(Arc::clone(&self.store), entry)
+                ..replayed.expect("these entries were replayed before")
             };
         }
     }
@@ -234,7 +279,12 @@ impl Draft {
         let index = self.steps_count;
         let reply = self.execute(write, copied_bytes_max).ok_or(NotLogged::TooLarge)?;
         match slot_of_write(write) {
-            Ok(slot) if !self.is_too_large_for_a_step(write) => self.log_in_slices(slot, write),
+            Ok(slot) if !self.is_too_large_for_a_step(write) => {
+                self.log_in_slices(slot, write);
+                if failpoints::is_simulated() && self.steps_count == index + 1 {
+                    self.replies.0.push((index, reply.clone()));
+                }
+            }
             Err(CrossSlot) if let Ok(Split::Parts { parts, .. }) = split_write(write.clone()) => {
                 parts.iter().for_each(|(slot, part)| self.log_in_slices(*slot, part))
             }

@@ -65,7 +65,8 @@ pub(crate) enum Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Progress {
     Done,
-    /// The job must continue in the background.
+    /// The job must continue in the background. If the draft [overlaps](Draft::overlaps), the job has done nothing, and
+    /// must start again after the entries in flight.
     Interrupted,
     /// The job has done nothing, and must start again after the snapshots in progress.
     Deferred,

@@ -237,6 +237,10 @@ struct MoveJob<F, T> {
 
 impl<F: FnMut(&mut Draft, Place) -> Option<T> + Send, T: Send> Job for MoveJob<F, T> {
     fn evaluate(&mut self, draft: &mut Draft, _term: u64, place: Place) -> Progress {
+        // Its records are only in the store.
+        if draft.overlaps() {
+            return Progress::Interrupted;
+        }
         let before = draft.size();
         self.result = (self.evaluate)(draft, place);
         let steps = draft.steps_since(before);

@@ -1,21 +1,20 @@
-//! Write batching (group commit): combines the queued writes of a partition into one log entry at a time, and
-//! returns their results. An entry has evictions, then the effects of jobs, then other writes.
+//! Write batching (group commit): combines the queued writes of a partition into log entries, and returns their results.
+//! An entry has evictions, then the effects of jobs, then other writes. [`decision`] says when the next one starts.
 
+mod decision;
 mod evaluation;
 mod held_back;
 mod in_flight;
 mod seal;
+mod submission;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::FutureExt;
-use futures_util::stream::StreamExt;
 use scatterhoard_cluster::{RarelyReady, prefault};
 use scatterhoard_replication::copy::DiskPace;
-use scatterhoard_replication::failpoints::{self, Failpoint, GroupIncarnation, TraceEvent};
-use scatterhoard_replication::{ApplyResult, ProposeError, yield_to_ready_tasks};
+use scatterhoard_replication::failpoints::Overlap;
+use scatterhoard_replication::yield_to_ready_tasks;
 use scatterhoard_ring::Feature;
 use scatterhoard_store::{
     EntryVersion, Receipt, Reply, Step, UnixMillis, Write, encode_header_of, encode_receipt,
@@ -24,17 +23,20 @@ use scatterhoard_store::{
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use self::decision::{Facts, Start, State};
 use self::evaluation::Jobs;
 use self::held_back::HeldBack;
-use self::in_flight::{InFlight, release_clock_late};
+use self::in_flight::{InFlight, release_clock};
+use self::submission::submit;
 use crate::partition::admission::AdmittedSteps;
 use crate::partition::context::PartitionContext;
+use crate::partition::draft::DraftedReplies;
 use crate::partition::eviction::{
     self,
     decision::{KEYS_COUNT_MAX, Writes},
 };
 use crate::partition::job::{BackgroundGuard, Job};
-use crate::partition::listener::{ProposedEntry, TrackingId};
+use crate::partition::listener::TrackingId;
 use crate::partition::{Partition, Payload, Source, WriteBatch, WriteError};
 
 /// Maximum number of write batches taken from the queue at once.
@@ -71,8 +73,11 @@ struct NewEntry {
     evictions_bytes: usize,
     /// The sessions of the other steps, in order.
     waiters: Vec<Waiter>,
-    /// The only term in which it may be appended. Set by jobs and forwarded writes, or else before the proposal.
-    term: Option<u64>,
+    /// The only term in which it may be appended. This leader was ready in it before the store was read, so it had
+    /// applied all entries of earlier terms. In a later one, the entry could also follow a seal.
+    term: u64,
+    time: UnixMillis,
+    drafted: DraftedReplies,
     background: Option<BackgroundGuard>,
     /// True if it ends with a record of `MOVE`. Other writes follow after it is applied, and a sync needs it in the log.
     is_closed: bool,
@@ -89,201 +94,244 @@ struct Waiter {
     sender: oneshot::Sender<Result<Vec<Reply<'static>>, WriteError>>,
 }
 
-/// Serves a partition's queue until its Raft group is closed. Writes that arrive while entries are in progress go
-/// into the next entry: a consensus round costs the same CPU for any number of writes.
+struct Proposer<'p> {
+    core: &'p PartitionContext,
+    partition: &'p Partition,
+    /// The writes that were taken from the queue.
+    batches: Vec<WriteBatch>,
+    jobs: Jobs,
+    held_back: HeldBack,
+    pending: InFlight,
+    /// The last [gap](decision::gap), and its end.
+    gap: Duration,
+    gap_end: Instant,
+    /// True while memory exceeds its limit: then there are evictions to propose even without writes.
+    is_over_limit: bool,
+    /// Set while the writes wait for evictions.
+    waiting_since: Option<Instant>,
+}
+
+/// Serves a partition's queue until its Raft group is closed.
 pub(crate) async fn serve(
     core: Arc<PartitionContext>,
     partition: Arc<Partition>,
     mut queue: mpsc::Receiver<WriteBatch>,
 ) {
-    let mut pending = InFlight::default();
-    let mut batches = Vec::with_capacity(BATCHES_COUNT_MAX);
-    let mut jobs = Jobs::default();
-    let mut held_back = HeldBack::default();
-    // Created once for the whole loop: a new future in each round would register and deregister each time.
-    let group = Arc::clone(&partition.group);
-    let mut closed = RarelyReady::new(Box::pin(group.wait_stopped()));
-    let mut batches_count_before = 0;
-    // True while memory exceeds its limit: then there are evictions to propose even without writes.
-    let mut is_over_limit = false;
-    // Set while the writes wait for evictions.
-    let mut waiting_since: Option<Instant> = None;
-    loop {
-        if pending.is_empty() {
-            pending.finish(&partition);
-        }
-        let has_leftovers =
-            waiting_since.is_none() && (!jobs.queue.is_empty() || !batches.is_empty());
-        let is_idle = pending.is_empty();
-        tokio::select! {
-            biased;
-            () = &mut closed => break,
-            Some(()) = pending.completions.next() => continue,
-            () = release_clock_late(&partition, &pending.entries),
-                if !is_idle && partition.clock.is_held() => continue,
-            count = queue.recv_many(&mut batches, BATCHES_COUNT_MAX),
-                if is_idle => if count == 0 { break },
-            () = std::future::ready(()), if is_idle && has_leftovers => {}
-            () = partition.over_limit.notified(), if is_idle && !is_over_limit => {}
-            () = tokio::time::sleep(EVICT_PAUSE), if is_idle && is_over_limit => {}
-            () = tokio::time::sleep(DiskPace::POLL_INTERVAL), if is_idle && !held_back.is_empty() => {}
-        }
-        if batches_count_before.max(batches.len()) > 1 || !jobs.queue.is_empty() {
-            collect_ready(&mut queue, &mut batches).await;
-        }
-        batches_count_before = batches.len();
-        held_back.exchange(&partition, &mut batches, &mut jobs);
-        // Rejected before submission: the only error after which the writes certainly have no effect.
-        let Some(term) = partition.group.leader_term() else {
-            reject_all(batches.drain(..).chain(jobs.queue.drain(..)));
-            is_over_limit = false;
-            continue;
-        };
-        if let Some(at) = batches.iter().position(|batch| batch.is_seal) {
-            Box::pin(seal::log_seal(&partition, batches.remove(at))).await;
-            continue;
-        }
-        eviction::run_due_round(&core);
-        if partition.demands.must_wait(&partition.memory)
-            && waiting_since.get_or_insert_with(Instant::now).elapsed() < EVICT_WAIT_MAX
-        {
-            let no_writes = (&mut Vec::new(), &mut Jobs::default());
-            propose(&core, (&partition, term), no_writes, &mut pending).await;
-            is_over_limit = true;
-            continue;
-        }
-        waiting_since = None;
-        is_over_limit =
-            propose(&core, (&partition, term), (&mut batches, &mut jobs), &mut pending).await;
-    }
-    close(queue, pending).await;
-}
-
-/// Rejects the queued writes, and completes the entries in flight.
-async fn close(mut queue: mpsc::Receiver<WriteBatch>, mut pending: InFlight) {
+    let mut proposer = Proposer {
+        core: &core,
+        partition: &partition,
+        batches: Vec::with_capacity(BATCHES_COUNT_MAX),
+        jobs: Jobs::default(),
+        held_back: HeldBack::default(),
+        pending: InFlight::default(),
+        gap: Duration::ZERO,
+        gap_end: Instant::now(),
+        is_over_limit: false,
+        waiting_since: None,
+    };
+    proposer.run(&mut queue).await;
     queue.close();
     while let Some(batch) = queue.recv().await {
         reject_all(std::iter::once(batch));
     }
-    while pending.completions.next().await.is_some() {}
-}
-
-/// Proposes entries for the write batches with steps, for the first jobs, and for the next evictions. No entry may
-/// be in progress. Returns true if something was evicted.
-///
-/// They are appended only in a term in which this leader was ready. In a later one, they could follow a seal.
-async fn propose(
-    core: &PartitionContext,
-    (partition, term): (&Partition, u64),
-    (batches, jobs): (&mut Vec<WriteBatch>, &mut Jobs),
-    pending: &mut InFlight,
-) -> bool {
-    assert!(pending.is_empty(), "jobs and evictions read the state after all earlier entries");
-    jobs.queue.extend(batches.extract_if(.., |batch| batch.is_job));
-    // An entry evicts for the last jobs, and for the batches that it is sure to have. New jobs may leave no room for any.
-    let is_turn_of_jobs = !jobs.queue.is_empty() && !jobs.must_yield;
-    let own_count = if is_turn_of_jobs { 0 } else { count_in_one_entry(batches) };
-    let added_bytes = jobs.added_bytes + steps_bytes(&batches[..own_count]) as u64;
-    // Only the first entry evicts. Keys are chosen from the current store, and an entry in progress might give
-    // such a key a new value first.
-    let (mut entry, now) = begin_entry(core, partition);
-    let victims_count = append_evictions(core, partition, &mut entry, (now, added_bytes));
-    let has_evicted = victims_count > 0;
-    jobs.added_bytes =
-        if has_evicted { jobs.added_bytes.saturating_sub(ENTRY_BYTES_MAX as u64) } else { 0 };
-    if is_turn_of_jobs && jobs.added_bytes == 0 {
-        let Some(evaluated) = evaluation::add_jobs(core, partition, entry, jobs).await else {
-            return false;
-        };
-        entry = evaluated;
-    }
-    // After a full slice, more may remain to evict. Writes that have already waited for other partitions do not wait again.
-    let lacks_room = victims_count >= KEYS_COUNT_MAX
-        && needs_own_evictions(batches, own_count)
-        && !partition.demands.must_wait(&partition.memory);
-    // The time of an entry with a long job is too old for other writes. They get the next entry, too.
-    let others_wait = lacks_room || entry.background.is_some() || entry.is_closed;
-    let count = if others_wait { own_count } else { batches.len() };
-    jobs.must_yield = is_turn_of_jobs && count < batches.len();
-    entry.bytes.reserve(steps_bytes(&batches[..count]).min(ENTRY_BYTES_MAX));
-    let mut remaining = batches.drain(..count).peekable();
-    loop {
-        prefault(remaining.peek().map_or(0, |batch| batch.steps_bytes)).await;
-        add_batches(partition, &mut entry, &mut remaining);
-        let has_jobs = entry.waiters.first().is_some_and(|it| it.job.is_some());
-        entry.term = entry.term.or(Some(term));
-        let may_be_long = entry.weight > ENTRY_BYTES_MAX;
-        prefault(entry.bytes.len()).await;
-        if pending.is_empty()
-            && !entry.is_closed
-            && partition.group.leader_term() == entry.term
-            && let Some(replies) = partition.apply_unlogged(&entry.bytes)
-        {
-            send_replies(replies, entry.waiters, entry.evictions_count);
-        } else {
-            submit(partition, entry, pending).await;
-        }
-        if remaining.peek().is_none() {
-            return has_evicted;
-        }
-        if may_be_long
-            || pending.bytes() >= IN_FLIGHT_BYTES_MAX
-            || partition.group.disk_pace() != DiskPace::Ready
-        {
-            // The time stands still until a long entry is applied, so the TTLs of the others would start too early.
-            let remaining = Vec::from_iter(remaining);
-            batches.splice(..0, remaining);
-            jobs.must_yield = has_jobs;
-            return has_evicted;
-        }
-        tokio::task::yield_now().await;
-        (entry, _) = begin_entry(core, partition);
+    while !proposer.pending.is_empty() {
+        proposer.pending.progress(&partition).await;
     }
 }
 
-/// Proposes an entry, if it is needed.
-async fn submit(partition: &Partition, entry: NewEntry, pending: &mut InFlight) {
-    let NewEntry { bytes, evictions_count: skipped, waiters, term, background, .. } = entry;
-    let incarnation = partition.group.spec().incarnation();
-    let written = waiters.iter().any(|it| it.steps_count > 0).then(|| Arc::clone(&partition.group));
-    // Jobs without effects are reads: they need no entry if the lease is valid after their evaluation. There are no
-    // waiters at all if they have cancelled their writes.
-    if skipped == 0 && waiters.iter().all(|it| it.job.is_some() && it.steps_count == 0) {
-        if waiters.is_empty() {
+impl Proposer<'_> {
+    async fn run(&mut self, queue: &mut mpsc::Receiver<WriteBatch>) {
+        let partition = self.partition;
+        // Created once for the whole loop: a new future in each round would register and deregister each time.
+        let mut closed = RarelyReady::new(Box::pin(partition.group.wait_stopped()));
+        let mut batches_count_before = 0;
+        loop {
+            let is_idle = self.pending.is_empty();
+            if is_idle {
+                release_clock(partition);
+            }
+            let waiting_count = self.batches.len() + self.jobs.queue.len();
+            let start =
+                (waiting_count > 0 && self.waiting_since.is_none()).then(|| self.next_start());
+            // Timers are coarse, so each arrival checks the gap, too.
+            let is_open = matches!(self.pending.state(), State::Open { .. });
+            let receives = is_idle || is_open && waiting_count < BATCHES_COUNT_MAX;
+            tokio::select! {
+                biased;
+                () = &mut closed => break,
+                () = self.pending.progress(partition), if !is_idle => continue,
+                count = queue.recv_many(&mut self.batches, BATCHES_COUNT_MAX),
+                    if receives => if count == 0 { break },
+                () = wait_for(start) => {}
+                () = partition.over_limit.notified(), if is_idle && !self.is_over_limit => {}
+                () = pause(EVICT_PAUSE), if is_idle && self.is_over_limit => {}
+                () = pause(DiskPace::POLL_INTERVAL), if is_idle && !self.held_back.is_empty() => {}
+            }
+            if self.next_start() != Start::Now {
+                continue;
+            }
+            let slow_links = partition.group.slow_links().map(|links| (links, Instant::now()));
+            if batches_count_before.max(self.batches.len()) > 1 || !self.jobs.queue.is_empty() {
+                collect_ready(queue, &mut self.batches).await;
+            }
+            batches_count_before = self.batches.len();
+            self.held_back.exchange(partition, &mut self.batches, &mut self.jobs);
+            // The writes that were just collected may have to run alone.
+            if self.next_start() != Start::Now {
+                continue;
+            }
+            if let Some((links, began)) = slow_links {
+                self.gap = decision::gap(links, began.elapsed());
+                self.gap_end = decision::gap_start(self.gap_end, began) + self.gap;
+            }
+            self.start().await;
+        }
+    }
+
+    /// Decides when the waiting work may start. If it must run alone, no other work starts before it.
+    fn next_start(&mut self) -> Start {
+        let start = decision::decide(self.pending.state(), || self.facts());
+        if start == Start::AfterAll {
+            self.pending.drain();
+        }
+        start
+    }
+
+    fn facts(&self) -> Facts {
+        let Self { core, partition, pending, batches, .. } = self;
+        let waiting_bytes: usize = batches.iter().chain(&self.jobs.queue).map(share_bytes).sum();
+        let has_seal = batches.iter().any(|batch| batch.is_seal);
+        if has_seal {
+            partition.trace_overlap(Overlap::Seal);
+        }
+        let now = Instant::now();
+        Facts {
+            now,
+            gap_end: self.gap_end,
+            term: partition.term(now).filter(|_| partition.leads()),
+            entries_count: pending.count(),
+            bytes: pending.bytes() + waiting_bytes,
+            has_seal,
+            must_evict: partition.demands.must_wait(&partition.memory)
+                || partition.must_evict(core),
+            has_long_write: partition.long_writes().delay_others(),
+            are_disks_ready: self.held_back.is_empty()
+                && partition.group.disk_pace() == DiskPace::Ready,
+        }
+    }
+
+    /// Starts the next entry, or several for a bulk write.
+    async fn start(&mut self) {
+        let Self { core, partition, .. } = *self;
+        if let State::Open { term } = self.pending.state() {
+            eviction::run_due_round(core);
+            return self.propose(term).await;
+        }
+        // Rejected before submission: the only error after which the writes certainly have no effect.
+        let Some(term) = partition.group.leader_term() else {
+            reject_all(self.batches.drain(..).chain(self.jobs.queue.drain(..)));
+            self.is_over_limit = false;
             return;
+        };
+        if let Some(at) = self.batches.iter().position(|batch| batch.is_seal) {
+            return Box::pin(seal::log_seal(partition, self.batches.remove(at))).await;
         }
-        if partition.term(Instant::now()) == term {
-            failpoints::emit(|| TraceEvent::ServedRead { group: incarnation, by_lease: true });
-            return send_replies(Ok(Vec::new()), waiters, 0);
+        eviction::run_due_round(core);
+        if partition.demands.must_wait(&partition.memory)
+            && self.waiting_since.get_or_insert_with(Instant::now).elapsed() < EVICT_WAIT_MAX
+        {
+            let mut entry = new_entry(core, term, self.pending.begin_entry(partition));
+            append_evictions(core, partition, &mut entry, 0);
+            self.is_over_limit = true;
+            return submit(partition, entry, &mut self.pending).await;
+        }
+        self.waiting_since = None;
+        self.propose(term).await;
+    }
+
+    /// Proposes entries for the next evictions, for the first jobs, and for the write batches with steps.
+    async fn propose(&mut self, term: u64) {
+        let Self { core, partition, ref mut batches, ref mut jobs, .. } = *self;
+        jobs.queue.extend(batches.extract_if(.., |batch| batch.is_job));
+        // An entry evicts for the last jobs, and for the batches that it is sure to have. New jobs may leave no room for any.
+        let is_turn_of_jobs = !jobs.queue.is_empty() && !jobs.must_yield;
+        let own_count = if is_turn_of_jobs { 0 } else { count_in_one_entry(batches) };
+        let added_bytes = jobs.added_bytes + steps_bytes(&batches[..own_count]) as u64;
+        let mut entry = new_entry(core, term, self.pending.begin_entry(partition));
+        let victims_count = match self.pending.is_empty() {
+            true => append_evictions(core, partition, &mut entry, added_bytes),
+            false => 0,
+        };
+        self.is_over_limit = victims_count > 0;
+        jobs.added_bytes = if self.is_over_limit {
+            jobs.added_bytes.saturating_sub(ENTRY_BYTES_MAX as u64)
+        } else {
+            0
+        };
+        if is_turn_of_jobs && jobs.added_bytes == 0 {
+            let Some(evaluated) = evaluation::add_jobs(self, entry).await else { return };
+            entry = evaluated;
+        }
+        // After a full slice, more may remain to evict. Writes that have already waited for other partitions do not wait again.
+        let lacks_room = victims_count >= KEYS_COUNT_MAX
+            && needs_own_evictions(&self.batches, own_count)
+            && !partition.demands.must_wait(&partition.memory);
+        // The time of an entry with a long job is too old for other writes. They get the next entry, too.
+        let others_wait = lacks_room || entry.background.is_some() || entry.is_closed;
+        let count = if others_wait { own_count } else { self.batches.len() };
+        self.jobs.must_yield = is_turn_of_jobs && count < self.batches.len();
+        self.propose_batches(entry, count).await;
+    }
+
+    /// Proposes this entry with the first write batches, and further ones for those that do not fit.
+    async fn propose_batches(&mut self, mut entry: NewEntry, count: usize) {
+        let Self { core, partition, batches, jobs, pending, .. } = self;
+        let overlaps = !pending.is_empty();
+        entry.bytes.reserve(steps_bytes(&batches[..count]).min(ENTRY_BYTES_MAX));
+        let mut remaining = batches.drain(..count).peekable();
+        loop {
+            prefault(remaining.peek().map_or(0, |batch| batch.steps_bytes)).await;
+            add_batches(partition, &mut entry, &mut remaining);
+            let has_jobs = entry.waiters.first().is_some_and(|it| it.job.is_some());
+            let NewEntry { term, time, weight, .. } = entry;
+            prefault(entry.bytes.len()).await;
+            if overlaps && entry.waiters.iter().any(|it| it.steps_count > 0) {
+                let earlier_count = pending.count();
+                partition.trace_overlap(Overlap::Entry { bytes: &entry.bytes, earlier_count });
+            }
+            submit(partition, entry, pending).await;
+            if remaining.peek().is_none() {
+                return;
+            }
+            if overlaps
+                || weight > ENTRY_BYTES_MAX
+                || pending.bytes() >= IN_FLIGHT_BYTES_MAX
+                || partition.group.disk_pace() != DiskPace::Ready
+            {
+                // The time stands still until a long entry is applied, so the TTLs of the others would start too early.
+                let remaining = Vec::from_iter(remaining);
+                batches.splice(..0, remaining);
+                jobs.must_yield = has_jobs;
+                return;
+            }
+            tokio::task::yield_now().await;
+            entry = new_entry(core, term, time);
         }
     }
-    let entry = Bytes::from(bytes);
-    if waiters.iter().any(|waiter| waiter.writer.is_some()) {
-        let writers = waiters.iter().map(|waiter| (waiter.steps_count, waiter.writer)).collect();
-        partition.listener.entry_proposed(ProposedEntry { entry: entry.clone(), skipped, writers });
+}
+
+/// Waits for a start that depends only on the time.
+async fn wait_for(start: Option<Start>) {
+    match start {
+        Some(Start::Now) => {}
+        Some(Start::At(time)) => tokio::time::sleep_until(time).await,
+        Some(Start::AfterProgress | Start::AfterAll) | None => std::future::pending().await,
     }
-    pending.entries.push(entry.clone());
-    failpoints::failpoint(Failpoint::BeforePropose).await;
-    match partition.group.propose_in(entry, term).await {
-        Ok(outcome) => {
-            let evicted_from = (skipped > 0).then(|| Arc::clone(&partition.group));
-            let completion = async move {
-                let outcome = outcome.await;
-                if let Some(group) = evicted_from {
-                    group.record_eviction();
-                }
-                failpoints::failpoint(Failpoint::BeforeReply).await;
-                let outcome = match written.filter(|_| outcome.is_ok()) {
-                    Some(group) if !group.confirm_disks().await => Err(ProposeError::InDoubt),
-                    Some(_) | None => outcome,
-                };
-                send_results(incarnation, outcome, waiters, skipped);
-                drop(background);
-            };
-            pending.completions.push_back(completion.boxed());
-        }
-        Err(error) => send_results(incarnation, Err(error), waiters, skipped),
-    }
+}
+
+/// Unlike a timer, it costs nothing in a disabled branch.
+async fn pause(duration: Duration) {
+    tokio::time::sleep(duration).await;
 }
 
 /// Collects the write batches of the sessions that are ready now. Not used for a single writer, which would
@@ -307,13 +355,13 @@ pub(crate) async fn propose_time(partition: &Partition, deadline: Instant) {
         partition.submit(AdmittedSteps::default(), Source::default()).outcome_by(deadline).await;
 }
 
-/// An entry without steps, and its time. Reads use that time, too, until no entry is in progress.
-fn begin_entry(core: &PartitionContext, partition: &Partition) -> (NewEntry, UnixMillis) {
-    let (mut bytes, now) = (Vec::with_capacity(256), partition.clock.hold(Instant::now()));
+/// An entry without steps.
+fn new_entry(core: &PartitionContext, term: u64, time: UnixMillis) -> NewEntry {
+    let mut bytes = Vec::with_capacity(256);
     let version =
         if core.shared.allows(Feature::LongCommands) { EntryVersion::V2 } else { EntryVersion::V1 };
-    encode_header_of(version, &mut bytes, now);
-    (NewEntry { bytes, ..NewEntry::default() }, now)
+    encode_header_of(version, &mut bytes, time);
+    NewEntry { bytes, term, time, ..NewEntry::default() }
 }
 
 /// The length of the steps, without those of sessions that have given up.
@@ -364,13 +412,11 @@ fn add_batches(
         }
         let Source { writer, forwarded } = &batch.source;
         if let Some(forwarded) = forwarded {
-            let term = entry.term.or_else(|| partition.group.leader_term());
-            if !forwarded.expects(term) {
+            if !forwarded.expects(Some(entry.term)) {
                 reject_all(std::iter::once(batch));
                 continue;
             }
             assert_eq!(forwarded.positions.len(), batch.steps_count, "each step gets a receipt");
-            entry.term = term;
             let receipt = Receipt::for_next_steps(forwarded.request, &forwarded.positions);
             encode_receipt(&mut entry.bytes, &receipt);
         }
@@ -391,10 +437,10 @@ fn append_evictions(
     core: &PartitionContext,
     partition: &Partition,
     entry: &mut NewEntry,
-    (now, added_bytes): (UnixMillis, u64),
+    added_bytes: u64,
 ) -> usize {
     let writes = Writes::Entry { bytes: added_bytes };
-    let victims = partition.select_victims(core, &partition.store.lock(), writes, now);
+    let victims = partition.select_victims(core, &partition.store.lock(), writes, entry.time);
     for victims in victims.chunk_by(|one, next| one.slot == next.slot) {
         let keys = victims.iter().map(|victim| &*victim.key).collect();
         encode_step(
@@ -405,52 +451,6 @@ fn append_evictions(
     }
     entry.evictions_bytes = entry.bytes.len();
     victims.len()
-}
-
-fn send_results(
-    incarnation: GroupIncarnation,
-    outcome: Result<ApplyResult, ProposeError>,
-    waiters: Vec<Waiter>,
-    skipped: usize,
-) {
-    match &outcome {
-        Ok(_) => failpoints::emit(|| TraceEvent::Acknowledged { group: incarnation }),
-        Err(ProposeError::InDoubt) => {
-            failpoints::emit(|| TraceEvent::InDoubt { group: incarnation })
-        }
-        Err(ProposeError::NotLeader) => {}
-    }
-    let replies = match outcome {
-        Ok(result) => result.downcast::<Vec<Reply<'static>>>().ok_or(WriteError::InDoubt),
-        Err(ProposeError::NotLeader) => Err(WriteError::NotDone),
-        Err(ProposeError::InDoubt) => Err(WriteError::InDoubt),
-    };
-    send_replies(replies, waiters, skipped);
-}
-
-/// Distributes the replies to the steps of an entry, without the first `skipped`.
-fn send_replies(
-    replies: Result<Vec<Reply<'static>>, WriteError>,
-    waiters: Vec<Waiter>,
-    skipped: usize,
-) {
-    let mut replies = replies.map(|replies| replies.into_iter().skip(skipped));
-    for Waiter { steps_count, begins_with_receipt, job, sender, .. } in waiters {
-        let own = match &mut replies {
-            Ok(replies) => {
-                assert!(replies.len() >= steps_count, "each step must have one reply");
-                // A job has its own results.
-                let unused_count =
-                    if job.is_some() { steps_count } else { begins_with_receipt.into() };
-                job.into_iter().for_each(Job::complete);
-                replies.take(unused_count).for_each(drop);
-                Ok(replies.take(steps_count - unused_count).collect())
-            }
-            Err(error) => Err(*error),
-        };
-        // A session that has ended does not need its result.
-        let _ignored = sender.send(own);
-    }
 }
 
 fn reject_all(batches: impl Iterator<Item = WriteBatch>) {

@@ -134,6 +134,10 @@ impl StateMachine for PartitionStateMachine {
         store
             .apply_with(index, payload, each)
             .map_err(|_| Corrupt("entry of a partition's log"))?;
+        // A read that sees this entry must not see a key that had expired for it.
+        if needs_result {
+            self.clock.raise(store.stamp());
+        }
         self.applied_ms_min.fetch_min(store.stamp().millis(), Ordering::Relaxed);
         let expired_keys = store.take_expired_keys();
         self.finish_change(&mut store);

@@ -52,6 +52,11 @@ fn header(millis: u64) -> Vec<u8> {
     entry
 }
 
+fn draft_after(store: &Arc<Mutex<Store>>, earlier: &[(u64, Bytes)], millis: u64) -> Draft {
+    let budget = ReplayBudget::UNLIMITED;
+    Draft::new(Arc::clone(store), earlier.to_vec(), header(millis), budget).unwrap()
+}
+
 fn new_store() -> Store {
     Store::new(SlotRange::ALL, 1, 1 << 20)
 }
@@ -65,6 +70,43 @@ fn state_of(store: &Store, key: &str, now: UnixMillis) -> [Reply<'static>; 3] {
 
 proptest! {
     #[test]
+    fn a_draft_is_the_same_whenever_the_earlier_entries_are_applied(
+        entries in prop::collection::vec(
+            (
+                prop::sample::select(&[0, 0, 10][..]),
+                prop::collection::vec((0..WRITES.len(), [0..3_usize, 0..3], [prop::bool::weighted(0.2); 2]), 0..6),
+            ),
+            1..9,
+        ),
+    ) {
+        let [late, current] = [(); 2].map(|()| Arc::new(Mutex::new(new_store())));
+        let (mut log, mut millis) = (Vec::<(u64, Bytes)>::new(), 1);
+        for (index, (pause, writes)) in (1..).zip(entries) {
+            millis += pause;
+            let mut drafts = [draft_after(&late, &log, millis), draft_after(&current, &[], millis)];
+            for (line, keys, [is_rolled_back, applies]) in writes {
+                let applied = late.lock().applied_index() as usize;
+                if let Some((index, entry)) = log.get(applied).filter(|_| applies) {
+                    late.lock().apply(*index, entry, None).unwrap();
+                }
+                let [replayed, direct] = drafts.each_mut().map(|draft| {
+                    let size = draft.size();
+                    let keys = keys.map(|it| KEYS[it].to_owned());
+                    let reply = with_write(WRITES[line], keys, |it| draft.add(it, usize::MAX));
+                    if is_rolled_back {
+                        draft.roll_back(size);
+                    }
+                    (reply, draft.size().steps_count, draft.overlay.first_version())
+                });
+                prop_assert_eq!(replayed, direct, "{}", WRITES[line]);
+            }
+            let [replayed, direct] = drafts.map(Draft::into_entry);
+            current.lock().apply(index, &direct, None).unwrap();
+            log.push((index, replayed.into()));
+        }
+    }
+
+    #[test]
     fn effects_across_slots_equal_the_same_writes_in_one_slot(
         entries in prop::collection::vec(
             prop::collection::vec((0..WRITES.len(), [0..3_usize, 0..3], prop::bool::weighted(0.2)), 0..8),
@@ -74,7 +116,7 @@ proptest! {
         let (store, mut model, mut model_index) = (Arc::new(Mutex::new(new_store())), new_store(), 0);
         let tagged = |key: usize| format!("{{t}}{}", KEYS[key]);
         for (index, writes) in (1..).zip(entries) {
-            let mut draft = Draft::new(Arc::clone(&store), header(10 * index));
+            let mut draft = draft_after(&store, &[], 10 * index);
             for (line, keys, is_rolled_back) in writes {
                 let (line, size) = (WRITES[line], draft.size());
                 let reply = with_write(line, keys.map(|it| KEYS[it].to_owned()), |it| draft.add(it, usize::MAX));
@@ -121,7 +163,7 @@ fn a_watched_key_is_changed_by_writes_and_expiry_but_not_by_failed_writes() {
     ];
     for (before, after, is_changed) in cases {
         let store = Arc::new(Mutex::new(new_store()));
-        let draft_at = |millis| Draft::new(Arc::clone(&store), header(millis));
+        let draft_at = |millis| draft_after(&store, &[], millis);
         let written = |millis, line| {
             let mut draft = draft_at(millis);
             with_write(line, ["a", "b"].map(String::from), |it| draft.add(it, usize::MAX))

@@ -143,6 +143,36 @@ impl Demands {
 }
 
 impl Partition {
+    /// Returns true if [`Self::select_victims`] would look for keys.
+    pub(crate) fn must_evict(&self, core: &PartitionContext) -> bool {
+        self.next_eviction(core, &self.store.lock(), Writes::Entry { bytes: 0 }).is_some()
+    }
+
+    #[inline]
+    fn next_eviction(
+        &self,
+        core: &PartitionContext,
+        store: &Store,
+        writes: Writes,
+    ) -> Option<(Policy, Eviction)> {
+        let order = self.demands.order.lock().filter(|it| it.at.elapsed() < ORDER_TIMEOUT);
+        let ordered_count =
+            order.map_or(0, |it| it.evicted_count.saturating_sub(store.evicted_count()) as usize);
+        let excess_bytes = self.excess_bytes();
+        if excess_bytes == 0 && ordered_count == 0 {
+            return None;
+        }
+        let now = Instant::now();
+        let policy = core.policy_of(self.id.database());
+        let has_demands = core.shared.allows(Feature::NodeEviction);
+        let mut by_node = self.demands.by_node.lock();
+        by_node.retain(|_, (at, _)| now - *at < DEMAND_TIMEOUT);
+        let demands = Vec::from_iter(by_node.values().map(|&(at, demand)| (now - at, demand)));
+        let demands = has_demands.then_some(&demands[..]);
+        let facts = Facts { policy, excess_bytes, demands, ordered_count, writes };
+        Some((policy, decision::decide(facts)?))
+    }
+
     /// Selects the keys that this leader has to evict before its next writes, and counts them as evicted.
     pub(crate) fn select_victims(
         &self,
@@ -151,35 +181,25 @@ impl Partition {
         writes: Writes,
         time: UnixMillis,
     ) -> Vec<Victim> {
-        let order = self.demands.order.lock().filter(|it| it.at.elapsed() < ORDER_TIMEOUT);
-        let ordered_count =
-            order.map_or(0, |it| it.evicted_count.saturating_sub(store.evicted_count()) as usize);
-        let excess_bytes = self.excess_bytes();
-        if excess_bytes == 0 && ordered_count == 0 {
-            return Vec::new();
-        }
-        let (database, now) = (self.id.database(), Instant::now());
-        let policy = core.policy_of(database);
-        let has_demands = core.shared.allows(Feature::NodeEviction);
-        let mut by_node = self.demands.by_node.lock();
-        by_node.retain(|_, (at, _)| now - *at < DEMAND_TIMEOUT);
-        let demands = Vec::from_iter(by_node.values().map(|&(at, demand)| (now - at, demand)));
-        let demands = has_demands.then_some(&demands[..]);
-        let facts = Facts { policy, excess_bytes, demands, ordered_count, writes };
-        let Some(Eviction { score_min, slice }) = decision::decide(facts) else {
+        let Some((policy, Eviction { score_min, slice })) = self.next_eviction(core, store, writes)
+        else {
             return Vec::new();
         };
         let random = &mut || core.shared.rng.next_u64();
         let victims = store.select_cold_victims((policy, score_min), slice, random, time);
         if victims.is_empty() {
             // A search without a result is the most expensive one, so the next waits for a new demand.
-            by_node.values_mut().for_each(|(_, demand)| demand.score_min = None);
+            self.demands
+                .by_node
+                .lock()
+                .values_mut()
+                .for_each(|(_, demand)| demand.score_min = None);
             *self.demands.order.lock() = None;
         }
         for Victim { key, .. } in &victims {
             failpoints::emit(|| TraceEvent::Evicted { key });
         }
-        core.shared.stats.evicted(database, victims.len() as u64);
+        core.shared.stats.evicted(self.id.database(), victims.len() as u64);
         victims
     }
 }

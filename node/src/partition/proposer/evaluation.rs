@@ -1,17 +1,18 @@
 //! Evaluation by the leader: adds the effects of jobs to an entry.
 //!
-//! The effects are valid only if the entry directly follows the state that the jobs have read. So no other entry is
-//! in progress, all entries come from the proposer, and the entry is appended only in the term of the evaluation.
+//! The effects are valid only if the entry directly follows the state that the jobs have read. So their draft replays the
+//! entries in flight, all entries come from the proposer, and the entry is appended only in the term of the evaluation.
 
 use std::collections::VecDeque;
+use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_store::Receipt;
 use tokio::time::Instant;
 
-use super::{ENTRY_BYTES_MAX, NewEntry, Waiter, reject_all};
-use crate::partition::context::PartitionContext;
+use super::decision::replay_budget;
+use super::{ENTRY_BYTES_MAX, NewEntry, Proposer, Waiter, reject_all};
 use crate::partition::draft::{Draft, DraftSize};
 use crate::partition::job::{INLINE_TIME, Job, Place, Progress};
 use crate::partition::long_work::off_loop;
@@ -37,22 +38,27 @@ pub(super) struct Jobs {
     pub(super) must_yield: bool,
 }
 
-/// Evaluates the first jobs, as many as fit into the entry and into a few milliseconds. `None`: the runtime has
-/// stopped.
-pub(super) async fn add_jobs(
-    core: &PartitionContext,
-    partition: &Partition,
-    mut entry: NewEntry,
-    jobs: &mut Jobs,
-) -> Option<NewEntry> {
-    // Read before the store: a leader that is ready has applied all entries of earlier terms.
-    let Some(term) = partition.group.leader_term() else {
-        reject_all(jobs.queue.drain(..));
-        return Some(entry);
+impl Jobs {
+    /// Makes a claimed job that has done nothing the next one.
+    fn put_back(&mut self, batch: WriteBatch, job: Box<dyn Job>) {
+        if !batch.result_sender.is_closed() {
+            *batch.payload.lock() = Some(Payload::Job(job));
+            self.queue.push_front(batch);
+        }
+    }
+}
+
+/// Evaluates the first jobs, as many as fit into the entry and into a few milliseconds. `None`: the entry is
+/// dropped, because the jobs must wait for those in flight, or the runtime has stopped.
+pub(super) async fn add_jobs(proposer: &mut Proposer<'_>, mut entry: NewEntry) -> Option<NewEntry> {
+    let Proposer { core, partition, jobs, pending, gap, .. } = proposer;
+    let (store, bytes, term) = (Arc::clone(&partition.store), take(&mut entry.bytes), entry.term);
+    let Some(mut draft) = Draft::new(store, pending.logged(), bytes, replay_budget(*gap)) else {
+        pending.drain();
+        return None;
     };
-    let mut draft = Draft::new(Arc::clone(&partition.store), std::mem::take(&mut entry.bytes));
     draft.is_sending_snapshot = partition.group.is_sending_snapshot();
-    let evicted_keys_bytes = draft.size().copied_bytes;
+    let earlier_keys_bytes = draft.size().copied_bytes;
     let mut now = Instant::now();
     let close_at = now + INLINE_TIME;
     while let Some(batch) = jobs.queue.pop_front() {
@@ -64,6 +70,11 @@ pub(super) async fn add_jobs(
         let before = draft.size();
         let place = Place::Inline { until: now + INLINE_TIME };
         let mut progress = job.evaluate(&mut draft, term, place);
+        if progress == Progress::Interrupted && draft.overlaps() {
+            jobs.put_back(batch, job);
+            pending.drain();
+            break;
+        }
         if progress == Progress::Interrupted {
             let deadline =
                 now + core.shared.config.script_timeout + core.shared.config.write_timeout;
@@ -76,22 +87,8 @@ pub(super) async fn add_jobs(
             core.shared.tasks.spawn(defer(partition, batch, job));
             break;
         }
-        // Requests without effects need no receipt: they can be repeated.
-        if let Some(forwarded) = &batch.source.forwarded
-            && (draft.size().steps_count > before.steps_count || job.has_messages())
-        {
-            add_receipt(&mut draft, forwarded, &*job);
-        }
+        entry.waiters.push(end_job(&mut draft, before, batch, job));
         let size = draft.size();
-        let steps_count = size.steps_count - before.steps_count;
-        let writer = batch.source.writer.filter(|_| !job.has_tracked_keys());
-        entry.waiters.push(Waiter {
-            steps_count,
-            begins_with_receipt: false,
-            writer,
-            job: Some(job),
-            sender: batch.result_sender,
-        });
         now = Instant::now();
         let is_full = (size.bytes + size.weight).max(size.copied_bytes) >= ENTRY_BYTES_MAX;
         if is_full || draft.is_closed || now >= close_at || entry.background.is_some() {
@@ -99,10 +96,25 @@ pub(super) async fn add_jobs(
         }
     }
     let DraftSize { weight, copied_bytes, long_bytes, .. } = draft.size();
-    jobs.added_bytes = (copied_bytes + long_bytes).saturating_sub(evicted_keys_bytes) as u64;
+    jobs.added_bytes = (copied_bytes + long_bytes).saturating_sub(earlier_keys_bytes) as u64;
     entry.is_closed = draft.is_closed;
+    entry.drafted = take(&mut draft.replies);
     let bytes = into_entry(partition, draft, entry.background.is_some()).await;
-    Some(NewEntry { bytes, weight, term: Some(term), ..entry })
+    Some(NewEntry { bytes, weight, ..entry })
+}
+
+/// Ends the steps of a job that began when the draft had this size.
+fn end_job(draft: &mut Draft, before: DraftSize, batch: WriteBatch, job: Box<dyn Job>) -> Waiter {
+    // Requests without effects need no receipt: they can be repeated.
+    if let Some(forwarded) = &batch.source.forwarded
+        && (draft.size().steps_count > before.steps_count || job.has_messages())
+    {
+        add_receipt(draft, forwarded, &*job);
+    }
+    let steps_count = draft.size().steps_count - before.steps_count;
+    let writer = batch.source.writer.filter(|_| !job.has_tracked_keys());
+    let sender = batch.result_sender;
+    Waiter { steps_count, begins_with_receipt: false, writer, job: Some(job), sender }
 }
 
 fn add_receipt(draft: &mut Draft, forwarded: &ForwardedWrites, job: &dyn Job) {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use scatterhoard_store::encode_seal;
 use tokio::time::Instant;
 
-use super::in_flight::release_clock_late;
+use super::in_flight::{HOLD_TIME_MAX, release_clock_late};
 use crate::partition::{Partition, Payload, WriteBatch, WriteError};
 
 /// Maximum pause between two checks whether the replica has stopped serving.
@@ -37,7 +37,10 @@ pub(super) async fn log_seal(partition: &Partition, batch: WriteBatch) {
     let outcome = tokio::select! {
         biased;
         outcome = &mut outcome => outcome,
-        () = release_clock_late(partition, &[]) => outcome.await,
+        () = tokio::time::sleep(HOLD_TIME_MAX) => {
+            release_clock_late(partition, std::iter::empty());
+            outcome.await
+        }
     };
     let _ignored = batch.result_sender.send(outcome);
 }

@@ -148,6 +148,8 @@ enum Abort {
     NotDone,
     /// Its effects cannot be logged while a snapshot is sent.
     DuringSnapshot,
+    /// It needs a store that has applied all earlier entries.
+    NotAlone,
 }
 
 impl Evaluation {
@@ -216,7 +218,14 @@ impl Evaluation {
             let own = match (result.inspect_err(|_| draft.roll_back(start)), place) {
                 (Ok(own), _) => own,
                 (Err(_), _) if may_end_job => break,
-                (Err(Abort::Timeout | Abort::OutOfMemory), Place::Inline { .. }) => {
+                (
+                    Err(Abort::Timeout | Abort::OutOfMemory | Abort::NotAlone),
+                    Place::Inline { .. },
+                ) => {
+                    // The effects so far stay in this entry, and the session submits the rest again.
+                    if draft.overlaps() && !self.results.is_empty() {
+                        break;
+                    }
                     return Progress::Interrupted;
                 }
                 (Err(Abort::DuringSnapshot), _) if self.results.is_empty() => {
@@ -315,7 +324,9 @@ impl Abort {
             }
             Self::ReplyTooBig => put_error_reply(&mut out, &ErrorReply::ReplyTooBig),
             Self::Redirect(slot) => return CommandResult::WithoutReply(Outcome::Redirect(slot)),
-            Self::NotDone | Self::DuringSnapshot => unreachable!("such requests get no result"),
+            Self::NotDone | Self::DuringSnapshot | Self::NotAlone => {
+                unreachable!("such requests get no result")
+            }
         }
         CommandResult::Encoded(ReplyKind::Error(ErrorKind::Other), reply.into())
     }

@@ -76,6 +76,8 @@ impl Evaluator<'_> {
                 Err(error) => encode_error(out, &error),
             },
             Command::Keyspace(command) => match check_keyspace_command(command, database) {
+                // A scan would miss a key whose entry is applied between two pages.
+                Ok(()) if self.draft.overlaps() => return Err(Abort::NotAlone),
                 Ok(()) => self.keyspace(command, out)?,
                 Err(error) => encode_error(out, &error),
             },
@@ -113,6 +115,10 @@ impl Evaluator<'_> {
             || !self.admit_keys(keys_of_read(read), out)?
         {
             return Ok(());
+        }
+        // That change would end the tracking at once, and with `NOLOOP` perhaps without an invalidation.
+        if self.reader.is_some() && keys_of_read(read).any(|key| self.draft.is_in_flight(key)) {
+            return Err(Abort::NotAlone);
         }
         self.commands_count += 1;
         self.has_tracked_keys |= self.reader.is_some();

@@ -7,6 +7,7 @@ use scatterhoard_command::{
     Command, CommandError, CommandSpec, MonitorHead, ProgramName, ScriptCall, SessionCommand,
     encode_error, resolve, resolve_name, write_monitor_line,
 };
+use scatterhoard_replication::failpoints::Overlap;
 use scatterhoard_resp::{Args, Encoder, Protocol};
 use scatterhoard_script::{Aborted, Flags, Host, Invocation, Library, LogLevel, Program};
 use tracing::{debug, info, warn};
@@ -48,6 +49,9 @@ impl Evaluator<'_> {
         let (size, start) = (self.draft.size(), out.len());
         let (messages_count, messages_bytes) = (self.messages.len(), self.messages_bytes);
         self.has_crossed_slots = false;
+        if self.draft.overlaps() {
+            self.partition.trace_overlap(Overlap::Script);
+        }
         self.find_and_run(call, protocol, out)?;
         if self.has_crossed_slots
             && is_cross_slot_error(&out[start..])

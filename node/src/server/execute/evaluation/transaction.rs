@@ -1,6 +1,7 @@
 //! The leader's part of `WATCH` and `EXEC`. The connection's part is in [`crate::server::commands::transaction`].
 
 use scatterhoard_command::OwnedCommand;
+use scatterhoard_replication::failpoints::Overlap;
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::Watch;
 
@@ -16,6 +17,10 @@ impl Evaluator<'_> {
             self.commands_count += 1;
             out.array(keys.len());
             for key in keys {
+                // The transaction would be sure to fail.
+                if self.draft.is_in_flight(key) {
+                    return Err(Abort::NotAlone);
+                }
                 let Watch { number, existed } =
                     self.draft.view(|overlay, store| overlay.watch(store, key));
                 let token = [self.partition.replica().number(), self.term, number, existed.into()];
@@ -43,6 +48,9 @@ impl Evaluator<'_> {
         let mut reply = Encoder::new(out, protocol);
         if !self.admit_keys(watched.iter().map(|it| &it.key[..]), &mut reply)? {
             return Ok(());
+        }
+        if self.draft.overlaps() && !watched.is_empty() {
+            self.partition.trace_overlap(Overlap::Watch);
         }
         let specs = commands.iter().filter_map(OwnedCommand::spec);
         let needs_memory =
