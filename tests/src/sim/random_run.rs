@@ -5,6 +5,7 @@
 //! memory only while other copies have its data. All other faults occur without this condition, and concurrently.
 
 mod broken_links;
+mod busy_reshape;
 mod combined;
 mod delays;
 mod divided;
@@ -15,6 +16,7 @@ mod load;
 mod pipelines;
 mod plan;
 mod removals;
+mod renewals;
 mod replica_changes;
 mod rows;
 mod schedule;
@@ -46,7 +48,7 @@ use scatterhoard_check::history::{Action, Answer, Operation, Outcome};
 use scatterhoard_check::linear::Rules;
 use schedule::{Fault, random_duration};
 use settings::Settings;
-pub use settings::pairs_never_met;
+pub use settings::{has_slow_links, pairs_never_met};
 use transactions::PROPOSER_HOLD_MAX;
 use workload::{
     APPEND_KEY, COUNTER_KEY, EVICTABLE_TTL_NS, KEYS, Phase, WorkloadState, run_client,
@@ -150,6 +152,7 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     let pipelines = workloads.has_keys.then(|| run.start_pipelines(seed, &mut running));
     let transactions = workloads.has_transactions.then(|| run.start_transactions(&mut running));
     let rows = workloads.has_rows.then(|| run.start_row_clients(seed));
+    let renewals = workloads.has_renewals.then(|| run.start_renewals(seed));
     if run.plan.starts_with_one {
         run.isolate_bootstrap_node();
     }
@@ -167,6 +170,7 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     for client in &running {
         run.cluster.wait_task(client);
     }
+    let counts = renewals.map(|task| run.cluster.wait_task(&task)).unwrap_or_default();
     if run.shared.pushes_count.get() > 0 {
         run.cluster.count("runs with invalidations pushed to clients");
     }
@@ -180,7 +184,7 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     }
     pipelines.iter().for_each(|workload| run.check_pipelines(workload));
     let report = transactions.map(|workload| run.check_transactions(workload));
-    run.finish(report)
+    run.finish(report, counts)
 }
 
 /// Executes only the end of a random run: full memory, and the operator. Returns the counts of the events.
@@ -251,6 +255,7 @@ impl RandomRun {
         let mut pause_point = self.plan.schedule.pause_point;
         if self.plan.has_reshapes {
             self.reshaper = Some(self.cluster.reshape_continuously(seed, RESHAPE_PAUSE_MAX));
+            self.write_until_seal();
             pause_point = self.plan.reshape_pause_point.or(pause_point);
         }
         pause_point.into_iter().for_each(|point| self.cluster.arm_pauses(point, seed));
@@ -401,7 +406,11 @@ impl RandomRun {
     }
 
     /// Reads the final value of every key, and checks that all replicas agree.
-    fn finish(mut self, transactions: Option<TransactionReport>) -> RandomRunResult {
+    fn finish(
+        mut self,
+        transactions: Option<TransactionReport>,
+        mut counts: Coverage,
+    ) -> RandomRunResult {
         self.read_collections();
         let cluster = &mut self.cluster;
         for key in KEYS.into_iter().chain([COUNTER_KEY, APPEND_KEY]) {
@@ -442,7 +451,6 @@ impl RandomRun {
         if self.plan.persistence().is_some() {
             cluster.wait_for_old_files_deleted();
         }
-        let mut counts = Coverage::default();
         for node in 1..=cluster.nodes_count() {
             counts.add_many("allocations moved", cluster.metric(node, "hoard_defrag_moved_total"));
             counts.add_many("dictionaries", cluster.metric(node, "hoard_compression_dictionaries"));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use scatterhoard_tests::sim::random_run::has_slow_links;
 use scatterhoard_tests::sim::{Cluster, ProcessState};
 
 const MS: Duration = Duration::from_millis(1);
@@ -133,7 +134,8 @@ fn run_seed(seed: u64) {
     );
     let mut rng = StdRng::seed_from_u64(seed);
     let count = rng.random_range(3..=4);
-    let mut cluster = Cluster::builder(count).partitions(1).start(7000 + seed);
+    let mut cluster =
+        Cluster::builder(count).partitions(1).slow_links(has_slow_links(seed)).start(7000 + seed);
     let crashed = rng.random_range(1..=count);
     cluster.crash(crashed);
     cluster.wait(rng.random_range(1000..3000) * MS);

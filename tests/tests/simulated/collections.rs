@@ -7,7 +7,10 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::{Cluster, Connection, Port, Task, getrandom};
+use scatterhoard_tests::sim::random_run::has_slow_links;
+use scatterhoard_tests::sim::{
+    Appenders, Cluster, ClusterBuilder, Connection, Port, Task, getrandom,
+};
 
 use super::databases::{connect, leader_of, send};
 use super::random::{run_campaign, seeds, single_seed};
@@ -18,14 +21,18 @@ const SECOND: Duration = Duration::from_secs(1);
 const MOMENT: Duration = Duration::from_millis(100);
 
 /// Default number of random runs. `scripts/test --long` executes more.
-const SEEDS_COUNT: u64 = 2;
+const SEEDS_COUNT: u64 = 3;
 
 /// Number of elements in a collection that needs several pieces of a snapshot.
 const LARGE_COUNT: usize = 12_000;
 
 /// A cluster of three nodes in which database 1 exists, and the leader of that.
 fn cluster(seed: u64) -> (Cluster, usize) {
-    let mut cluster = Cluster::builder(3).random_defrag().build(seed);
+    build(Cluster::builder(3), seed)
+}
+
+fn build(builder: ClusterBuilder, seed: u64) -> (Cluster, usize) {
+    let mut cluster = builder.random_defrag().build(seed);
     assert_eq!(send(&mut cluster, (1, 1), "SET k v"), "OK");
     let leader = leader_of(&mut cluster, 1);
     (cluster, leader)
@@ -189,7 +196,11 @@ fn writes_to_several_slots_have_the_same_effect_on_all_replicas() {
 #[test]
 fn random_runs_lose_no_element_and_leave_equal_replicas() {
     let (from, count) = seeds("COLLECTION_SEEDS", SEEDS_COUNT);
-    run_campaign("collections", from..from + count, &["long reads during moves"]);
+    run_campaign(
+        "collections",
+        from..from + count,
+        &["long reads during moves", "overlap: entries"],
+    );
 }
 
 /// The test above and `scripts/mutants` run this in separate processes.
@@ -197,7 +208,10 @@ fn random_runs_lose_no_element_and_leave_equal_replicas() {
 fn the_run_of_one_seed_passes() {
     let seed = single_seed();
     getrandom::run_seeded(seed, move || {
-        let (mut cluster, leader) = cluster(seed);
+        let (mut cluster, leader) =
+            build(Cluster::builder(3).slow_links(has_slow_links(seed)), seed);
+        // The entries of a single writer would not overlap.
+        let writers = cluster.has_slow_links().then(|| Appenders::start(&mut cluster));
         let mut rng = StdRng::seed_from_u64(seed);
         for round in 0..10 {
             abandon_a_wait(&mut cluster, &mut rng, round);
@@ -213,6 +227,7 @@ fn the_run_of_one_seed_passes() {
         }
         read_during_moves(&mut cluster, &mut rng, &writer);
         replace_a_replica(&mut cluster, &mut rng, (leader, &writer));
+        drop(writers);
         cluster.wait_converged();
         println!("counts: {}", cluster.counts());
     });

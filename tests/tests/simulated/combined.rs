@@ -2,16 +2,20 @@
 //!
 //! `COMBINED_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
 
-use crate::random::{check_run, run_campaign, seeds};
+use crate::random::{OVERLAPS, check_run, run_campaign, seeds};
 
 /// Default number of runs. `scripts/test --long` executes more.
 const SEEDS_COUNT: u64 = 10;
 
+/// Number of runs of `scripts/test --full`.
+const FIRST_SEEDS_COUNT: u64 = 6;
+
 /// Events that must occur, unless there are fewer runs than the default.
-const PLANNED: [&str; 27] = [
+const PLANNED: [&str; 28] = [
     "pipelines done on the Cluster port",
     "pipelines done on the AnyKey port",
     "runs with transactions",
+    "overlap: seals",
     "power cuts with unsynced writes",
     "controller generations created",
     "PowerCut of all nodes",
@@ -41,7 +45,11 @@ const PLANNED: [&str; 27] = [
 #[test]
 fn runs_of_all_features_lose_no_write_and_a_healthy_majority_serves() {
     let (from, count) = seeds("COMBINED_SEEDS", SEEDS_COUNT);
-    let planned: &[&str] = if count < SEEDS_COUNT { &[] } else { &PLANNED };
+    let planned: &[&str] = match count {
+        SEEDS_COUNT.. => &[&PLANNED[..], &OVERLAPS].concat(),
+        FIRST_SEEDS_COUNT.. => &OVERLAPS,
+        _ => &[],
+    };
     run_campaign("combined", from..from + count, planned);
 }
 

@@ -17,7 +17,8 @@ use scatterhoard_check::staleness::values_read;
 use scatterhoard_client::Error;
 use scatterhoard_client::cache::{Cache, WriteError};
 use scatterhoard_client::level::{HoardLevel, LevelConfig};
-use scatterhoard_tests::sim::{App, AppContext, Cluster, Port, ProcessState, Task};
+use scatterhoard_tests::sim::random_run::has_slow_links;
+use scatterhoard_tests::sim::{App, AppContext, Appenders, Cluster, Port, ProcessState, Task};
 use tokio::time::{Instant, sleep};
 
 const MS: Duration = Duration::from_millis(1);
@@ -481,8 +482,13 @@ fn run_seed(seed: u64) -> Reads {
         "replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated library::the_run"
     );
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut cluster =
-        Cluster::builder(3).partitions(2).replace_after(60 * SECOND).build(2000 + seed);
+    let mut cluster = Cluster::builder(3)
+        .partitions(2)
+        .replace_after(60 * SECOND)
+        .slow_links(has_slow_links(seed))
+        .build(2000 + seed);
+    // The entries of a single writer would not overlap.
+    let _writers = cluster.has_slow_links().then(|| Appenders::start(&mut cluster));
     let apps = [cluster.add_app_host(), cluster.add_app_host(), cluster.add_app_host()];
     let (port, database) =
         [(Port::Cluster, 0), (Port::AnyKey, 0), (Port::AnyKey, 1)][(seed / 4 % 3) as usize];
@@ -525,5 +531,6 @@ fn run_seed(seed: u64) -> Reads {
     cluster.assert_fresh(BOUND);
     println!("seed {seed}: {acked} writes, {reads:?}");
     assert!(acked > 100, "too few writes were acknowledged");
+    crate::random::assert_overlap(&cluster);
     Reads { count: reads[0].count + reads[1].count, near: reads[0].near + reads[1].near }
 }

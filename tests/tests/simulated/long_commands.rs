@@ -10,6 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use scatterhoard_node::ClusterVersion;
 use scatterhoard_replication::failpoints::Failpoint;
+use scatterhoard_tests::sim::random_run::has_slow_links;
 use scatterhoard_tests::sim::{Cluster, Connection};
 
 use super::databases::{connect, leader_of, send};
@@ -301,7 +302,8 @@ fn nodes_of_the_first_version_get_the_content_of_a_renamed_collection() {
 #[test]
 fn replicas_are_equal_after_snapshots_during_long_commands_across_slots() {
     for seed in 3210..3213 {
-        let mut cluster = Cluster::builder(3).log_bytes_max(1 << 10).build(seed);
+        let mut cluster =
+            Cluster::builder(3).log_bytes_max(1 << 10).slow_links(has_slow_links(seed)).build(seed);
         let (leader, follower) = with_sorted_set(&mut cluster);
         let (mut rng, connection) = (StdRng::seed_from_u64(seed), connect(&mut cluster, leader, 1));
         let keys = ["a", "b", "c", "{t}y"];

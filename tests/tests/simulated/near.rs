@@ -8,7 +8,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_check::history::{Action, Answer};
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::{Cluster, CommandResult, Port, ProcessState};
+use scatterhoard_tests::sim::random_run::has_slow_links;
+use scatterhoard_tests::sim::{Appenders, Cluster, CommandResult, Port, ProcessState};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -349,7 +350,10 @@ fn run_seed(seed: u64) {
         .partitions(2)
         .clients(4)
         .replace_after(60 * SECOND)
+        .slow_links(has_slow_links(seed))
         .build(1000 + seed);
+    // The entries of a single writer would not overlap.
+    let _writers = cluster.has_slow_links().then(|| Appenders::start(&mut cluster));
     let time = 25 * SECOND;
     let mut running = Vec::new();
     for node in 1..=3 {
@@ -388,4 +392,5 @@ fn run_seed(seed: u64) {
     let hits: u64 = (1..=3).map(|node| cluster.metric(node, HITS)).sum();
     println!("seed {seed}: {acked} writes, {reads} reads, {hits} from copies of the last lives");
     assert!(acked > 50 && reads > 1000 && hits > 100, "too few operations");
+    crate::random::assert_overlap(&cluster);
 }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use scatterhoard_check::failure::Failure::{History, Inconclusive, Liveness};
 use scatterhoard_check::history::Outcome;
 use scatterhoard_check::linear;
-use scatterhoard_tests::sim::{Coverage, getrandom, random_run};
+use scatterhoard_tests::sim::{Cluster, Coverage, getrandom, random_run};
 
 /// Default number of runs. `scripts/test` executes fewer, and with `--long` more.
 const SEEDS_COUNT: u64 = 60;
@@ -133,6 +133,21 @@ const PLANNED: &[&str] = &[
     "plain transactions that write",
     "plain transactions that read",
     "scripts rolled back",
+    "overlap: seals",
+    "renewals in time",
+    "renewals too late",
+];
+
+/// The kinds of work beside log entries in flight. Failures occur at changes of the leader. Seals are planned
+/// separately, because few runs have both reshapes and slow links.
+pub(super) const OVERLAPS: [&str; 7] = [
+    "overlap: appends",
+    "overlap: entries",
+    "overlap: deadlines",
+    "overlap: scripts",
+    "overlap: WATCH",
+    "overlap: reads",
+    "overlap: failures",
 ];
 
 /// Events that occur in every run.
@@ -144,7 +159,7 @@ const FIRST_SEEDS_COUNT: u64 = 12;
 
 /// Events that occur in these runs. The list must not depend on the exact course of a run, which changes with the
 /// server.
-const IN_FIRST_SEEDS: [&str; 34] = [
+const IN_FIRST_SEEDS: [&str; 37] = [
     // The schedules have them, and they have no precondition.
     "Isolate",
     "Split",
@@ -164,7 +179,11 @@ const IN_FIRST_SEEDS: [&str; 34] = [
     "ClockJump",
     "standalone=true",
     "clusters that grew from one node",
+    // A run with reshapes and slow links waits for it.
+    "overlap: seals",
     // Each occurs in at least three of the runs.
+    "renewals in time",
+    "renewals too late",
     "pipelines done on the Cluster port",
     "pipelines done on the AnyKey port",
     "pipelines done with WAIT",
@@ -187,8 +206,8 @@ const IN_FIRST_SEEDS: [&str; 34] = [
 fn random_runs_are_linearizable_and_violate_no_invariant() {
     let (from, count) = seeds("SEEDS", SEEDS_COUNT);
     let planned: &[&str] = match count {
-        SEEDS_COUNT.. => PLANNED,
-        FIRST_SEEDS_COUNT.. if from == 0 => &IN_FIRST_SEEDS,
+        SEEDS_COUNT.. => &[PLANNED, &OVERLAPS].concat(),
+        FIRST_SEEDS_COUNT.. if from == 0 => &[&IN_FIRST_SEEDS[..], &OVERLAPS].concat(),
         _ => &IN_EVERY_RUN,
     };
     run_campaign("random", from..from + count, planned);
@@ -257,6 +276,14 @@ pub(super) fn check_run(preset: &'static str) {
             if matches!(verdict, linear::Verdict::TooHard { .. }) { Inconclusive } else { History };
         assert!(verdict.is_linearizable(), "{failure} seed {seed}: {verdict}");
     });
+}
+
+/// Checks that entries have overlapped in a run with concurrent writers, if its links are slow.
+#[track_caller]
+pub(super) fn assert_overlap(cluster: &Cluster) {
+    let count = cluster.counts().get("overlap: entries");
+    println!("{count} entries overlapped");
+    assert!(count > 0 || !cluster.has_slow_links(), "{Inconclusive} not tested: overlap");
 }
 
 /// The seed that a campaign, `scripts/mutants` or a developer has selected; otherwise one that no campaign has.

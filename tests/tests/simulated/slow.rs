@@ -10,6 +10,7 @@ use scatterhoard_check::history::Action;
 use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::ClusterSettings;
+use scatterhoard_tests::sim::random_run::has_slow_links;
 use scatterhoard_tests::sim::{Cluster, Port, getrandom};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -198,16 +199,19 @@ fn the_run_of_one_seed_passes() {
     getrandom::run_seeded(seed, move || {
         let mut rng = StdRng::seed_from_u64(seed);
         for fault in [Fault::OnlyHeartbeats, Fault::Starved, Fault::SlowLink] {
-            replace_leader(fault, &mut rng);
+            replace_leader(fault, seed, &mut rng);
         }
     });
 }
 
 /// Checks that another node leads sooner than the controller would assign the leadership to it.
-fn replace_leader(fault: Fault, rng: &mut StdRng) {
+fn replace_leader(fault: Fault, seed: u64, rng: &mut StdRng) {
     let count = if rng.random() { 3 } else { 5 };
-    let mut cluster =
-        Cluster::builder(count).replicas(count as u8).partitions(1).build(rng.random());
+    let mut cluster = Cluster::builder(count)
+        .replicas(count as u8)
+        .partitions(1)
+        .slow_links(has_slow_links(seed))
+        .build(rng.random());
     let old = cluster.leader_of("a");
     cluster.set("a", "old").acked();
     cluster.wait(rng.random_range(2000..3000) * MILLISECOND);

@@ -9,6 +9,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use scatterhoard_check::failure::Failure::{Inconclusive, Liveness, WrongReply};
+use scatterhoard_tests::sim::random_run::has_slow_links;
 use scatterhoard_tests::sim::{Cluster, Connection, getrandom};
 
 use super::databases::connect;
@@ -31,7 +32,8 @@ const ROUNDS_COUNT_MAX: usize = 4000;
 fn the_run_of_one_seed_passes() {
     let seed = single_seed();
     getrandom::run_seeded(seed, move || {
-        let mut cluster = Cluster::builder(3).partitions(1).build(seed);
+        let mut cluster =
+            Cluster::builder(3).partitions(1).slow_links(has_slow_links(seed)).build(seed);
         let mut rng = StdRng::seed_from_u64(seed);
         let leader = cluster.leader_of("k");
         let writer = connect(&mut cluster, leader, 0);

@@ -21,7 +21,10 @@ const BOUND: Duration = Duration::from_secs(3);
 
 /// A cluster with the key `k` in a database, its leader, and the two other nodes.
 fn cluster(seed: u64, database: u8) -> (Cluster, [usize; 3]) {
-    let mut cluster = Cluster::builder(3).build(seed);
+    with_key(Cluster::builder(3).build(seed), database)
+}
+
+fn with_key(mut cluster: Cluster, database: u8) -> (Cluster, [usize; 3]) {
     assert_eq!(send(&mut cluster, (1, database), "SET k 0"), "OK");
     let leader = leader_of(&mut cluster, database);
     (cluster, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])

@@ -3,7 +3,7 @@
 //!
 //! `TRANSACTION_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
 
-use super::random::{check_run, run_campaign, seeds};
+use super::random::{OVERLAPS, check_run, run_campaign, seeds};
 
 /// Default number of runs. `scripts/test --long` executes more.
 const SEEDS_COUNT: u64 = 6;
@@ -30,7 +30,8 @@ const PLANNED: [&str; 15] = [
 #[test]
 fn random_runs_are_strictly_serializable() {
     let (from, count) = seeds("TRANSACTION_SEEDS", SEEDS_COUNT);
-    let planned: &[&str] = if count < SEEDS_COUNT { &[] } else { &PLANNED };
+    let planned: &[&str] =
+        if count < SEEDS_COUNT { &[] } else { &[&PLANNED[..], &OVERLAPS].concat() };
     run_campaign("transactions", from..from + count, planned);
 }
 

@@ -17,6 +17,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_client::{Cluster as Client, Error};
 use scatterhoard_pending::{Answer, BucketNumber, DeadLetterSelection, Query, Reply, Request};
+use scatterhoard_tests::sim::random_run::has_slow_links;
 use scatterhoard_tests::sim::{App, AppContext, Cluster, Port, ProcessState, getrandom};
 use scatterhoard_writes::{Transport, Worker, Writes};
 use tokio::time::sleep;
@@ -33,7 +34,7 @@ const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Default number of runs.
-const SEEDS_COUNT: u64 = 2;
+const SEEDS_COUNT: u64 = 4;
 /// Minimum number of runs for the coverage check.
 const SEEDS_COUNT_FOR_COVERAGE: u64 = 60;
 
@@ -258,7 +259,8 @@ impl Run {
         // With one replica, a restart loses partitions.
         let replicas = if rng.random_range(0..4) == 0 { 1 } else { 3 };
         let builder = Cluster::builder(NODES_COUNT).partitions(2).replicas(replicas).clients(1);
-        let mut cluster = builder.replace_after(60 * SECOND).build(3000 + seed);
+        let mut cluster =
+            builder.replace_after(60 * SECOND).slow_links(has_slow_links(seed)).build(3000 + seed);
         let database = Database::start(&mut cluster, DATABASE_HOST, rng.random());
         let roles = [Role::Producer, Role::Producer, Role::Worker, Role::Worker];
         let processes = roles.map(|role| Process { app: cluster.add_app_host(), role, number: 0 });
@@ -484,6 +486,9 @@ fn run_seed(seed: u64) -> (OperationCounts, DatabaseCounts) {
         let elapsed = run.cluster.elapsed();
         println!("seed {seed}: {counts:?}, {:?}, {elapsed:?}", run.database.counts());
         assert!(counts.acknowledged > 100, "too few operations were acknowledged");
+        if run.replicas > 1 {
+            crate::random::assert_overlap(&run.cluster);
+        }
         (counts, run.database.counts())
     })
 }

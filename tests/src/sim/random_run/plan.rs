@@ -29,6 +29,8 @@ pub(super) struct Workloads {
     /// Pending writes to rows of a database.
     pub(super) has_rows: bool,
     pub(super) has_deadlines: bool,
+    /// Clients that extend a deadline at the last moment.
+    pub(super) has_renewals: bool,
     pub(super) has_near_reads: bool,
     pub(super) has_tracking: bool,
     pub(super) flush: Option<Flush>,
@@ -66,6 +68,7 @@ pub(super) struct Plan {
     /// The only node whose wall clock jumps: the members' median must stay correct.
     pub(super) wrong_clock_node: usize,
     clocks_drift: bool,
+    has_slow_links: bool,
     /// See [`Settings::into_counts`].
     pub(super) settings: Coverage,
 }
@@ -115,6 +118,7 @@ impl Plan {
             has_upgrades: settings.one_in("upgrades", 2),
             wrong_clock_node: rng.random_range(1..=nodes_count),
             clocks_drift: settings.one_in("drift", 4),
+            has_slow_links: settings.has_slow_links(),
             settings: {
                 println!("settings: {settings}");
                 settings.into_counts()
@@ -156,6 +160,7 @@ impl Plan {
     ) -> Cluster {
         let mut builder = Cluster::builder(if self.starts_with_one { 1 } else { self.nodes_count })
             .clients(clients_count)
+            .slow_links(self.has_slow_links)
             .config(self.config.clone());
         if let Some(mode) = self.persistence() {
             builder = builder.persistence(mode);
@@ -190,6 +195,7 @@ impl Workloads {
             has_moves: settings.one_in("moves", 4),
             has_rows: settings.one_in("rows", 3),
             has_deadlines: settings.one_in("deadlines", 3),
+            has_renewals: settings.one_in("renewals", 2),
             has_near_reads: settings.one_in("near-reads", 3),
             has_tracking: settings.one_in("tracking", 2),
             flush: settings.draw("flush", &flushes),

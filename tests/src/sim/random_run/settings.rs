@@ -73,6 +73,10 @@ impl Settings {
         self.draw(name, &[(true, 1), (false, runs_count - 1)])
     }
 
+    pub(super) fn has_slow_links(&mut self) -> bool {
+        self.one_in("slow-links", 2)
+    }
+
     /// The counts for [`pairs_never_met`].
     pub(super) fn into_counts(self) -> Coverage {
         assert!(self.fixed.is_empty(), "no such settings: {:?}; there are {self}", self.fixed);
@@ -85,6 +89,15 @@ impl fmt::Display for Settings {
         let drawn = self.counts.iter().filter(|(_, count)| *count > 0);
         f.write_str(&Vec::from_iter(drawn.map(|(setting, _)| setting)).join(" "))
     }
+}
+
+/// Draws and prints the setting `slow-links`, for a run that has no other settings.
+#[must_use]
+pub fn has_slow_links(seed: u64) -> bool {
+    let mut settings = Settings::new(seed, "");
+    let has_slow_links = settings.has_slow_links();
+    println!("settings: {settings}");
+    has_slow_links
 }
 
 fn label(value: impl Debug) -> String {

@@ -4,7 +4,8 @@ use scatterhoard_check::failure::Failure::History;
 use scatterhoard_check::history::Action;
 use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::{Cluster, Port, Task};
+use scatterhoard_tests::sim::random_run::has_slow_links;
+use scatterhoard_tests::sim::{Cluster, ClusterBuilder, Port, Task};
 
 use super::{KEYS_COUNT, MS, SECOND, fill, present_keys, reshape_to};
 
@@ -35,7 +36,11 @@ pub(super) fn run_seed(seed: u64) {
 
 /// Three nodes with keys in two partitions.
 fn filled(seed: u64) -> Cluster {
-    let builder = Cluster::builder(3).partitions(2).replace_after(12 * SECOND).clients(2);
+    build_filled(Cluster::builder(3), seed)
+}
+
+fn build_filled(builder: ClusterBuilder, seed: u64) -> Cluster {
+    let builder = builder.partitions(2).replace_after(12 * SECOND).clients(2);
     let mut cluster = builder.build(3700 + seed);
     fill(&mut cluster, 1);
     cluster.wait_converged();
@@ -183,7 +188,7 @@ fn fail_a_role_at_a_step(seed: u64) {
     let number = usize::try_from(seed - FIRST_MATRIX_SEED).expect("a small seed");
     let (step, role, fault) = (STEPS[number % 3], ROLES[number / 3 % 3], number / 9 % 3);
     println!("seed {seed}: fault {fault} of {role:?} at {step:?}");
-    let mut cluster = filled(seed);
+    let mut cluster = build_filled(Cluster::builder(3).slow_links(has_slow_links(seed)), seed);
     let (leader, controller) = (cluster.leader_of("a"), cluster.controller_leader());
     let node = match role {
         Role::Leader => leader,

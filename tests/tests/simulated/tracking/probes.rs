@@ -6,7 +6,8 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_ring::{ClusterVersion, Slot};
-use scatterhoard_tests::sim::{Cluster, Connection, Port, Task};
+use scatterhoard_tests::sim::random_run::has_slow_links;
+use scatterhoard_tests::sim::{Appenders, Cluster, Connection, Port, Task};
 
 use super::random::FAULTS;
 use super::{MS, SECOND, connect, earlier_keys, send, track};
@@ -22,9 +23,13 @@ const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 /// The first and the last slot, the generation and the term of a partition.
 type Proof = [u64; 4];
 
-/// A first probe may have to open the connections between nodes, which can take longer than it waits.
 fn cluster(seed: u64, database: u8) -> (Cluster, [usize; 3]) {
-    let (mut cluster, nodes) = super::cluster(seed, database);
+    probed(Cluster::builder(3).build(seed), database)
+}
+
+/// A first probe may have to open the connections between nodes, which can take longer than it waits.
+fn probed(cluster: Cluster, database: u8) -> (Cluster, [usize; 3]) {
+    let (mut cluster, nodes) = super::with_key(cluster, database);
     for node in nodes {
         send(&mut cluster, (node, 0), PROBE);
     }
@@ -247,7 +252,10 @@ fn run(seed: u64) {
         "replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated probes::the_run"
     );
     let (database, mut rng) = (u8::from(seed % 2 == 1), StdRng::seed_from_u64(seed));
-    let (mut cluster, _) = cluster(4200 + seed, database);
+    let builder = Cluster::builder(3).slow_links(has_slow_links(seed));
+    let (mut cluster, _) = probed(builder.build(4200 + seed), database);
+    // The entries of the other writers would rarely overlap.
+    let _appenders = cluster.has_slow_links().then(|| Appenders::start(&mut cluster));
     let writers = KEYS.iter().flat_map(|&key| [(1, key), (2, key)]);
     let writers =
         writers.map(|(node, key)| (key, Client::new(connect(&mut cluster, node, database))));
@@ -290,11 +298,12 @@ fn run(seed: u64) {
     }
     let proven_count: usize = readers.iter().map(|it| it.proven_count).sum();
     assert!(proven_count >= 100, "only {proven_count} values were proven");
+    crate::random::assert_overlap(&cluster);
 }
 
 #[test]
 fn no_probe_confirms_an_old_value_or_blocks_during_random_faults() {
-    (0..if cfg!(feature = "full") { 6 } else { 2 }).for_each(run);
+    (0..if cfg!(feature = "full") { 6 } else { 3 }).for_each(run);
 }
 
 /// Runs a single seed, for `scripts/mutants` and for debugging.

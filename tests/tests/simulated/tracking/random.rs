@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use scatterhoard_tests::sim::{Cluster, Connection, Task};
+use scatterhoard_tests::sim::random_run::has_slow_links;
+use scatterhoard_tests::sim::{Appenders, Cluster, Connection, Task};
 
 use super::{BOUND, MS, connect, earlier_keys, send, track};
 
@@ -62,9 +63,12 @@ impl Client {
 }
 
 fn run(seed: u64) {
-    let (mut cluster, mut rng) = (Cluster::builder(3).build(seed), StdRng::seed_from_u64(seed));
+    let mut cluster = Cluster::builder(3).slow_links(has_slow_links(seed)).build(seed);
+    let mut rng = StdRng::seed_from_u64(seed);
     let database = u8::from(seed % 3 == 2);
     send(&mut cluster, (1, database), "SET k 0");
+    // The entries of the other writers would rarely overlap.
+    let _appenders = cluster.has_slow_links().then(|| Appenders::start(&mut cluster));
     let mut writers = [1, 2].map(|node| Client::new(connect(&mut cluster, node, database)));
     let mut readers = [(1, ""), (2, "NOLOOP"), (1, "BCAST"), (2, "BCAST PREFIX k")]
         .map(|(node, options)| Client::new(track(&mut cluster, (node, database), options)));
@@ -110,6 +114,7 @@ fn run(seed: u64) {
         cluster.wait_stable();
     }
     assert!(checked_count >= 20, "seed {seed}: the caches had only {checked_count} values");
+    crate::random::assert_overlap(&cluster);
 }
 
 #[test]
