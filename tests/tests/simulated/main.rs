@@ -29,6 +29,7 @@ mod message_counts;
 mod near;
 mod near_hits;
 mod operator;
+mod overlap;
 mod pauses;
 mod pending;
 mod persistence;
