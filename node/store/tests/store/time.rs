@@ -111,3 +111,14 @@ fn a_store_refuses_slots_of_others() {
     let mut store = Store::new(slots, SEED, VALUE_BYTES_MAX);
     assert!(store.apply(1, &p.log[0], None).is_err());
 }
+
+#[test]
+fn scans_beside_undecided_entries_use_no_time_before_an_applied_one() {
+    let mut p = Partition::new();
+    p.set_until(b"k", b"v", 1000);
+    p.store.set_undecided(p.now, p.log.iter().map(Vec::as_slice));
+    assert_eq!(p.store.undecided_time(), Some(p.now));
+    p.wait(20);
+    p.stamp();
+    assert_eq!(p.store.undecided_time(), Some(p.now));
+}

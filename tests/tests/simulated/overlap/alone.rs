@@ -73,6 +73,25 @@ fn no_ttl_elapses_behind_a_long_entry() {
 }
 
 #[test]
+fn no_ttl_elapses_behind_an_entry_that_is_long_only_after_a_rename() {
+    let mut it = with_long_work_held();
+    let members = String::from_iter((1000..1200).map(|member| format!(" {member:0500}")));
+    assert_eq!(it.send(&format!("SADD {{s}}{members}")), "200");
+    let writes = ["RENAME {s} {s}2", "SUNIONSTORE {s}3 {s}2 {s}2", "SET k new PX 1000"];
+    let writes = writes.map(|write| {
+        let task = it.start(write);
+        // The last two writes must not share an entry.
+        it.cluster.wait(ROUND_TRIP * 5 / 16);
+        task
+    });
+    it.cluster.wait(2 * SECOND);
+    assert!(!writes[1].is_done());
+    it.cluster.resume(it.leader);
+    assert_eq!(it.replies(&writes), ["OK", "1200", "OK"]);
+    assert_eq!(it.send("GET k"), "new", "{History}");
+}
+
+#[test]
 fn a_long_script_does_not_delay_the_replies_to_earlier_writes() {
     let mut it = with_long_work_held();
     let writes = ["SADD {s} new", &script(LONG_WRITE)].map(|write| it.start(write));

@@ -54,3 +54,13 @@ fn a_script_does_not_return_a_write_that_a_failover_discards() {
         it.assert_overlap("failures");
     }
 }
+
+#[test]
+fn a_script_without_effects_is_not_in_doubt_when_the_majority_is_lost() {
+    let mut it = Scenario::new();
+    it.cluster.hold(it.leader);
+    let replies = it.stagger(&["SET k new", &script("GET k")]);
+    assert!(replies[0].starts_with("-INDOUBT"), "{Inconclusive} {replies:?}");
+    assert!(replies[1].starts_with("-CLUSTERDOWN"), "{History} {replies:?}");
+    it.assert_overlap("reads");
+}

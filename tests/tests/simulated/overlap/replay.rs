@@ -102,3 +102,21 @@ fn a_write_in_flight_aborts_a_transaction_that_watches_its_key() {
     }
     it.assert_overlap("WATCH");
 }
+
+#[test]
+fn a_watch_begins_after_the_writes_in_flight() {
+    let mut it = Scenario::new();
+    let watcher = connect(&mut it.cluster, it.leader, 1);
+    it.start("SET k theirs");
+    assert_eq!(it.cluster.send_command(&watcher, "WATCH k"), "OK");
+    it.cluster.send_command(&watcher, "MULTI\nAPPEND k +mine\nEXEC");
+    assert_eq!(it.send("GET k"), "theirs+mine", "{Liveness}");
+}
+
+#[test]
+fn a_script_does_not_wait_for_write_behind() {
+    let mut it = Scenario::new();
+    let like = r#"HOARD.WRITE default posts {"id":1} ADD likes 1"#;
+    assert_eq!(it.stagger(&[like, &script("APPEND k er")]), ["OK", "5"]);
+    it.assert_overlap("entries");
+}
