@@ -1,7 +1,7 @@
 //! Trace of a simulation as lines of text, for reading and for comparing runs.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use parking_lot::Mutex;
 use tracing::Dispatch;
@@ -14,6 +14,10 @@ use super::getrandom;
 
 /// Maximum size of a trace in bytes; later events are dropped.
 const BYTES_MAX: usize = 512 << 20;
+
+/// With only one subscriber, tracing disables an event for all threads if the first to emit it has none.
+static SECOND_SUBSCRIBER: LazyLock<Dispatch> =
+    LazyLock::new(|| Dispatch::new(tracing_subscriber::registry().with(Targets::new())));
 
 /// Collects this thread's events until it is dropped.
 pub struct Trace {
@@ -37,6 +41,7 @@ impl Trace {
         // Created on another thread. Otherwise it would consume random numbers of the simulation, and a
         // traced run would differ from an untraced one.
         let dispatch = getrandom::run_on_new_thread(move || {
+            LazyLock::force(&SECOND_SUBSCRIBER);
             let filter: Targets = filter.parse().expect("a filter in tracing's syntax");
             let lines = tracing_subscriber::fmt::layer()
                 .with_ansi(false)

@@ -108,3 +108,12 @@ fn trace_of(run: &str, seed: u64) -> String {
     let lines = trace.lines().filter(|line| !line.contains(":8379 "));
     lines.fold(String::with_capacity(trace.len()), |text, line| text + line + "\n")
 }
+
+#[test]
+fn a_trace_has_events_that_a_thread_without_one_has_emitted_first() {
+    let emit = || tracing::info!(target: "shared", "an event");
+    let trace = Trace::start("shared=info");
+    getrandom::run_seeded(0, emit);
+    emit();
+    assert_eq!(trace.text().matches("an event").count(), 1);
+}
