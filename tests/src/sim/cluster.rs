@@ -82,6 +82,8 @@ pub struct Cluster {
     /// The hosts of applications.
     pub(super) app_hosts: Vec<Rc<AppHost>>,
     pub(super) links: Links,
+    /// See [`Self::has_leaving_node`].
+    has_leaving_member: bool,
     /// Nodes with increased latency.
     slow: BTreeSet<usize>,
     pub(super) slow_apps: BTreeSet<App>,
@@ -309,10 +311,11 @@ impl Cluster {
         self.host(node).request_leave();
     }
 
-    /// Returns true if a node was requested to [leave](Self::leave), and has not been restarted since.
+    /// Returns true if a node was requested to [leave](Self::leave), and has not been restarted since, or if the last
+    /// [`Self::is_stable`] has found a leaving member. A drain may begin although its request has failed.
     #[must_use]
     pub fn has_leaving_node(&self) -> bool {
-        self.hosts.iter().any(|host| host.is_leaving.get())
+        self.has_leaving_member || self.hosts.iter().any(|host| host.is_leaving.get())
     }
 
     /// Requests one node to drain another. Returns true if it accepts.
@@ -849,6 +852,7 @@ impl Cluster {
             })
             .collect();
         let statuses = self.statuses();
+        self.has_leaving_member = statuses.iter().any(|(_, it)| it.has_leaving_member());
         if running.is_empty() {
             return Some("no process is running".to_owned());
         }

@@ -188,6 +188,10 @@ impl Status {
         self.0["summary"]["text"].as_str().unwrap_or_default()
     }
 
+    pub(super) fn has_leaving_member(&self) -> bool {
+        self.0["members"].as_array().into_iter().flatten().any(|it| it["state"] == "leaving")
+    }
+
     /// Names of the members that are too slow to lead.
     pub(super) fn slow_members(&self) -> Vec<String> {
         let members = self.0["members"].as_array().into_iter().flatten();

@@ -216,6 +216,7 @@ impl ClusterBuilder {
             trace,
             events: Vec::new(),
             invariants: Invariants::begin(self.has_slow_links),
+            has_leaving_member: false,
             armed_pause: None,
             planned_outage: None,
             turn_work_max: 0,
