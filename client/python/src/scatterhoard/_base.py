@@ -90,7 +90,7 @@ class BaseCache(Generic[V]):
         self._settings = Settings(urls, name, options)
         self._prefix = self._settings.prefix
         self._type = Any if value_type is None else value_type
-        self._codec = Codec(self._settings.codec, self._type)
+        self._codec = Codec(self._settings.codec, self._type, compression=self._settings.compression)
         self._functions = FunctionNames()
         self._id = os.urandom(16)
         self._states = _states_by_id[self._id] = States()
@@ -183,7 +183,7 @@ class Decoration:
         self._choice = cache._settings.codec if codec is None else codec
         self._subject = f"a result of {name or function.__qualname__}"
         # Not a `cached_property`: in Python 3.11 that has a lock, which a fork could leave locked.
-        self.codec = None if needs_type(self._choice) else Codec(self._choice, Any, self._subject)
+        self.codec = None if needs_type(self._choice) else self._codec_for(Any)
 
     def __getstate__(self) -> dict[str, Any]:
         # Another process may lack the names in the return annotation.
@@ -192,14 +192,15 @@ class Decoration:
     def create_codec(self) -> Codec | None:
         """For the first call, when the names in annotations are defined. Returns None if the type is not supported."""
         try:
-            self.codec = Codec(
-                self._choice, self._type or return_type(self._function, self._cache._type), self._subject
-            )
+            self.codec = self._codec_for(self._type or return_type(self._function, self._cache._type))
         except Exception as error:
             raise_interruption(error)
             message = f"{self._subject} is not cached: {error}; pass another `type=`, {OTHER_CODEC}"
             self._cache._state().process.warn_once(self._subject, message)
         return self.codec
+
+    def _codec_for(self, value_type: Any) -> Codec:
+        return Codec(self._choice, value_type, self._subject, compression=self._cache._settings.compression)
 
     def complete(self, call: Callable[..., Any], delete: Callable[[list[bytes]], Any]) -> Any:
         """Adds `invalidate` to the wrapper of the function."""

@@ -11,7 +11,7 @@ import msgspec
 import msgspec.inspect
 
 from . import _exact, _models
-from ._format import LZ4, VALUE_BYTES_MAX, ZSTD, unwrap, wrap
+from ._format import LZ4, VALUE_BYTES_MAX, ZSTD, Compression, unwrap, wrap
 from ._interruption import raise_interruption
 
 CodecName: TypeAlias = Literal["msgpack", "json", "pickle"]
@@ -42,13 +42,21 @@ class Unreadable(Exception):
 class Codec:
     """Converts between values of one type and stored bytes."""
 
-    def __init__(self, choice: CodecName | CustomCodec, value_type: Any = Any, subject: str = "a value") -> None:
+    def __init__(
+        self,
+        choice: CodecName | CustomCodec,
+        value_type: Any = Any,
+        subject: str = "a value",
+        *,
+        compression: Compression = "zstd",
+    ) -> None:
         self.header = header_of(choice)
         self.subject = subject
         """For warnings."""
         self._type = value_type
         self._needs_type = needs_type(choice)
         self._choice = choice
+        self._compression = compression
         self._compile()
 
     def __getstate__(self) -> dict[str, Any]:
@@ -84,7 +92,7 @@ class Codec:
             raise TypeError(f"a codec must return bytes, not {type(body).__qualname__}")
         if len(body) > VALUE_BYTES_MAX:
             raise ValueError(f"a value of {len(body)} bytes exceeds the maximum of {VALUE_BYTES_MAX}; cache its parts")
-        stored = wrap(self.header, body, patch)
+        stored = wrap(self.header, body, patch, self._compression)
         if patch and len(stored) > VALUE_BYTES_MAX:
             raise _exact.Altered(f"with its exact types it exceeds {VALUE_BYTES_MAX} bytes; cache its parts")
         return stored

@@ -7,7 +7,8 @@ A value may have a *patch* (see `_exact`) and a *stamp* (see `_late`). They foll
 import hashlib
 import os
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from typing import Literal, TypeAlias
 
 import lz4.block
 
@@ -16,11 +17,17 @@ if sys.version_info >= (3, 14):
 else:
     from backports import zstd
 
+Compression: TypeAlias = Literal["zstd", "none"]
+
 ZSTD, LZ4 = 0x10, 0x20
 COMPRESSED_BYTES_MIN = 2048
+# RFC 8878, "Blocks".
+BLOCK_BYTES_MAX = 128 << 10
 # Before compression. It is also the default limit of the nodes.
 VALUE_BYTES_MAX = 64 << 20
 
+# The magic number, and the descriptor of a single segment whose length has four bytes.
+RAW_FRAME_START = b"\x28\xb5\x2f\xfd\xa0"
 PATCH_MAGIC = b"\x50\x2a\x4d\x18"
 # The magic number and the length. 12 random bytes follow, and a digest of the tags.
 STAMP_START = b"\x51\x2a\x4d\x18\x18\x00\x00\x00"
@@ -28,10 +35,12 @@ STAMP_BYTES, DIGEST_BYTES = 32, 12
 MARKER_START = bytes(4) + STAMP_START
 
 
-def wrap(header: int, body: bytes, patch: bytes) -> bytes:
+def wrap(header: int, body: bytes, patch: bytes, compression: Compression = "zstd") -> bytes:
+    compresses = compression == "zstd" and len(body) >= COMPRESSED_BYTES_MIN
     if patch:
-        return _framed(header, body) + PATCH_MAGIC + len(patch).to_bytes(4, "little") + patch
-    if len(body) >= COMPRESSED_BYTES_MIN and len(framed := _framed(header, body)) <= len(body):
+        framed = _framed(header, body, _compressed_frame if compresses else _raw_frame)
+        return framed + PATCH_MAGIC + len(patch).to_bytes(4, "little") + patch
+    if compresses and len(framed := _framed(header, body, _compressed_frame)) <= len(body):
         return framed
     return bytes([header]) + body
 
@@ -43,7 +52,7 @@ def unwrap(header: int, stored: bytes) -> tuple[bytes, bytes]:
         raise ValueError("unknown format")
     if stored[0] & LZ4:
         body = lz4.block.decompress(stored[5:], uncompressed_size=length)
-    elif length < COMPRESSED_BYTES_MIN and stored[5:17] == _raw_frame_start(length):
+    elif length <= BLOCK_BYTES_MAX and stored[5:17] == _one_raw_block_start(length):
         # Creating a decompressor takes longer than a near hit.
         body, rest = stored[17 : 17 + length], stored[17 + length :]
     else:
@@ -58,7 +67,8 @@ def stamped(stored: bytes, tags: Iterable[bytes]) -> bytes:
     """Returns the same value, in bytes that no other write has. Django's counters and empty values cannot have that."""
     if stored[0] < 0x80 or len(stored) == 1:
         return stored
-    return (stored if stored[0] & ZSTD else _framed(stored[0], stored[1:])) + _stamp(tags)
+    # A value that `wrap` has left plain stays so.
+    return (stored if stored[0] & ZSTD else _framed(stored[0], stored[1:], _raw_frame)) + _stamp(tags)
 
 
 def has_stamp(stored: bytes, tags: Iterable[bytes]) -> bool:
@@ -83,11 +93,25 @@ def _digest(tags: Iterable[bytes]) -> bytes:
     return hashlib.sha256(b"".join(b"%d:%b" % (len(it), it) for it in sorted(set(tags)))).digest()[:DIGEST_BYTES]
 
 
-def _framed(header: int, body: bytes) -> bytes:
-    frame = _raw_frame_start(len(body)) + body if len(body) < COMPRESSED_BYTES_MIN else zstd.compress(body, level=1)
-    return bytes([header | ZSTD]) + len(body).to_bytes(4, "little") + frame
+def _framed(header: int, body: bytes, frame_of: Callable[[bytes], bytes]) -> bytes:
+    return bytes([header | ZSTD]) + len(body).to_bytes(4, "little") + frame_of(body)
 
 
-def _raw_frame_start(length: int) -> bytes:
-    """The magic number, the header of a single segment, and that of its only block, which is not compressed."""
-    return b"\x28\xb5\x2f\xfd\xa0" + length.to_bytes(4, "little") + (length << 3 | 1).to_bytes(3, "little")
+def _compressed_frame(body: bytes) -> bytes:
+    return zstd.compress(body, level=1)
+
+
+def _raw_frame(body: bytes) -> bytes:
+    """Returns a zstd frame whose blocks are not compressed."""
+    parts = [RAW_FRAME_START, len(body).to_bytes(4, "little")]
+    # An empty body has a block too.
+    for start in range(0, len(body) or 1, BLOCK_BYTES_MAX):
+        block = body[start : start + BLOCK_BYTES_MAX]
+        is_last = start + len(block) == len(body)
+        parts += (len(block) << 3 | is_last).to_bytes(3, "little"), block
+    return b"".join(parts)
+
+
+def _one_raw_block_start(length: int) -> bytes:
+    """The headers of a `_raw_frame` with one block."""
+    return RAW_FRAME_START + length.to_bytes(4, "little") + (length << 3 | 1).to_bytes(3, "little")

@@ -6,11 +6,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
 from types import EllipsisType
-from typing import TypeAlias, TypedDict
+from typing import TypeAlias, TypedDict, get_args
 
 from ._address import Address
 from ._codec import CodecName, CustomCodec
-from ._format import is_marker, stamped
+from ._format import Compression, is_marker, stamped
 
 Seconds: TypeAlias = float | timedelta
 # None: no deadline. `...`: the setting of the cache.
@@ -56,6 +56,9 @@ class Options(TypedDict, total=False):
     """Number of loaders that may run at once without the cluster. Default: 16."""
     pending_invalidations_max: int
     """Number of unconfirmed invalidations that are retried. Default: 65,536."""
+    compression: Compression
+    """Compression of values from 2 KiB. "none" leaves it to the nodes, whose dictionary needs plain values. A cache
+    reads values with any compression. Default: "zstd"."""
 
 
 @dataclass(frozen=True)
@@ -113,6 +116,7 @@ class Settings:
         self.databases = frozenset((address.label, address.database) for address in self.addresses)
         """Caches that have one of these in common have the same keys."""
         self.codec = options.get("codec", "msgpack")
+        self.compression = _compression(options.get("compression", "zstd"))
         self.background_load = _flag("background_load", options.get("background_load", False))
         self.background_reload = _flag("background_reload", options.get("background_reload", self.background_load))
         self.near_bytes = _count("near_bytes", options.get("near_bytes", 0), 0)
@@ -188,6 +192,12 @@ def _count(name: str, count: int, count_min: int) -> int:
     if not isinstance(count, int) or count < count_min:
         raise ValueError(f"{name} must be an integer of at least {count_min}, not {count!r}")
     return count
+
+
+def _compression(choice: Compression) -> Compression:
+    if choice not in get_args(Compression):
+        raise ValueError(f"compression must be 'zstd' or 'none', not {choice!r}")
+    return choice
 
 
 def _flag(name: str, flag: bool) -> bool:

@@ -115,7 +115,7 @@ class ScatterhoardCache(BaseCache):
             self._cache = _caches.get(identity) or _caches.setdefault(identity, Cache(urls, **options))
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f"invalid settings of a Scatterhoard cache: {error}") from error
-        self._codec = CounterCodec(options["codec"])
+        self._codec = CounterCodec(options["codec"], compression=self._cache._settings.compression)
         # Otherwise each call of a request would block its worker for seconds.
         self._cache._settings.waits_for_restart = False
         reverse = params.get("REVERSE_KEY_FUNCTION")
