@@ -6,6 +6,7 @@ export { KeyvScatterhoard, type KeyvScatterhoardOptions } from "./keyv.js";
 export type { SetOptions } from "./lifetime.js";
 export type { CacheOptions } from "./settings.js";
 export type { Stats } from "./stats.js";
+export type { Compression } from "./values/compression.js";
 export type { CustomType } from "./values/types.js";
 export { type KeyType, type KeyValue, type Row, Table } from "./writes/rows.js";
 export { Json } from "./writes/sql-values.js";

@@ -3,6 +3,7 @@ import { inspect } from "node:util";
 import zlib from "node:zlib";
 import { type Address, parseAddresses } from "./connection/address.js";
 import { encodeText } from "./keys.js";
+import type { Compression } from "./values/compression.js";
 import type { CustomType, CustomTypes } from "./values/types.js";
 
 export interface CacheOptions {
@@ -34,6 +35,11 @@ export interface CacheOptions {
   pendingInvalidationsMax?: number;
   /** Memory of unfinished writes, from which `set` rejects with `NotDone`. Default: 256 MiB. */
   pendingWriteBytesMax?: number;
+  /**
+   * Compression of values from 2 KiB. `"none"` leaves it to the nodes, whose dictionary needs plain values. A cache
+   * reads values with any compression. Default: `"zstd"`.
+   */
+  compression?: Compression;
   /** Classes that values may contain. The names are stored, so all readers need the same ones. */
   types?: Record<string, CustomType>;
   /** Default: `process.emitWarning`. */
@@ -66,12 +72,14 @@ export interface Settings extends Record<NumberOption, number> {
   /** A loader that has run for this long counts as hung. */
   hungMs: number;
   backgroundReload: boolean;
+  compression: Compression;
   types: CustomTypes;
 }
 
 export function parseSettings(options: CacheOptions): Settings {
   if (!("zstdCompressSync" in zlib)) throw new Error("scatterhoard needs Node.js 22.15 or later, for zstd");
-  checkOptions(options, ["urls", "name", "backgroundReload", "types", "onWarning", ...Object.keys(NUMBERS)]);
+  const others = ["urls", "name", "backgroundReload", "compression", "types", "onWarning"];
+  checkOptions(options, [...others, ...Object.keys(NUMBERS)]);
   const { name, backgroundReload = false } = options;
   if (typeof name !== "string" || !/^[^:]+$/.test(name)) throw new TypeError("a cache needs a `name` without ':'");
   if (typeof backgroundReload !== "boolean") throw new TypeError("backgroundReload must be true or false");
@@ -86,6 +94,7 @@ export function parseSettings(options: CacheOptions): Settings {
     patienceMs: PATIENT_TIMEOUTS * numbers.timeoutMs,
     hungMs: numbers.leaseMs + PATIENT_TIMEOUTS * numbers.timeoutMs,
     backgroundReload,
+    compression: parseCompression("compression", options.compression),
     types: parseTypes(options.types ?? {}),
   };
 }
@@ -105,6 +114,11 @@ export function checkNumber(option: NumberOption, value: unknown): number {
   if (typeof value !== "number") throw new TypeError(`${option} must be a number, not ${inspect(value)}`);
   if (!(min <= value && value <= max)) throw new RangeError(`${option} must be from ${min} to ${max}, not ${value}`);
   return value;
+}
+
+export function parseCompression(name: string, value: unknown = "zstd"): Compression {
+  if (value === "zstd" || value === "none") return value;
+  throw new TypeError(`${name} must be 'zstd' or 'none', not ${inspect(value)}`);
 }
 
 function parseTypes(types: Record<string, CustomType>): CustomTypes {

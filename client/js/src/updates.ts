@@ -31,7 +31,8 @@ export class Updates {
     for (const [name, value] of values) {
       try {
         if (name.length > NAME_BYTES_MAX) throw new RangeError(`its key has more than ${NAME_BYTES_MAX} bytes`);
-        const entry = lifetime.entryOf(value === undefined ? null : encode(value, this.levels.settings.types));
+        const { types, compression } = this.levels.settings;
+        const entry = lifetime.entryOf(value === undefined ? null : encode(value, types, compression));
         if (entry) entries.set(name, entry);
       } catch (cause) {
         rejection ??= new TypeError(`cannot cache this value: ${messageOf(cause)}`, { cause });

@@ -101,10 +101,11 @@ export class Source {
 
   /** Leaves out the values that cannot be cached. */
   encode(values: Map<string, unknown>): Map<string, Stored> {
+    const { types, compression } = this.levels.settings;
     const encoded = new Map<string, Stored>();
     for (const [name, value] of values) {
       try {
-        encoded.set(name, value === undefined ? null : encode(value, this.levels.settings.types));
+        encoded.set(name, value === undefined ? null : encode(value, types, compression));
       } catch (error) {
         this.levels.log.warnOnce(`a value is not cached: ${messageOf(error)}`);
       }

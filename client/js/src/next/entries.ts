@@ -101,7 +101,7 @@ export class Entries {
     if (!entry.position || !this.journal.isAvailable) return false;
     let stored;
     try {
-      stored = encode(entry, this.settings.types);
+      stored = encode(entry, this.settings.types, this.settings.compression);
     } catch (error) {
       this.log.warnOnce(`an entry is not cached: ${messageOf(error)}`);
       return false;

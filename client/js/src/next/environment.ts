@@ -4,6 +4,7 @@ import { createRequire } from "node:module";
 import path from "node:path";
 import { Log } from "../log.js";
 import { detached, keepAlive, shared } from "../runtime.js";
+import { parseCompression } from "../settings.js";
 import { Entries } from "./entries.js";
 
 /** Earlier releases may ignore the lifetime that a handler returns with a page. */
@@ -78,7 +79,8 @@ function openEntries(): Entries | undefined {
   const name = process.env.SCATTERHOARD_NAME || "next";
   const urls = process.env.SCATTERHOARD_URL?.match(/[^\s,]+/g);
   const timeoutMs = process.env.SCATTERHOARD_TIMEOUT_MS;
-  if (urls) return new Entries({ urls, name, timeoutMs: timeoutMs ? Number(timeoutMs) : undefined });
+  const compression = parseCompression("SCATTERHOARD_COMPRESSION", process.env.SCATTERHOARD_COMPRESSION || undefined);
+  if (urls) return new Entries({ urls, name, compression, timeoutMs: timeoutMs ? Number(timeoutMs) : undefined });
   new Log(name).warn("nothing is cached, because SCATTERHOARD_URL is not set");
   return undefined;
 }

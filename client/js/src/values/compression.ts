@@ -1,33 +1,54 @@
 /** Frames of zstd (RFC 8878), and blocks of LZ4, which only the Rust library writes. Invalid input throws. */
 import zlib from "node:zlib";
 
+export type Compression = "zstd" | "none";
+
 export const COMPRESSED_BYTES_MIN = 2048;
+/** RFC 8878, "Blocks". */
+const BLOCK_BYTES_MAX = 128 << 10;
 /** The magic number, and the descriptor of a single segment whose length has four bytes. */
 const RAW_FRAME_START = Buffer.from([0x28, 0xb5, 0x2f, 0xfd, 0xa0]);
 const RLE_BLOCK = 1;
 
-/** A short body is framed without compression, so that reading it needs no decompressor. */
-export function zstdFrame(body: Buffer): Buffer {
-  if (body.length < COMPRESSED_BYTES_MIN) return Buffer.concat([rawFrameHeader(body.length), body]);
+export function compressedFrame(body: Buffer): Buffer {
   return zlib.zstdCompressSync(body, { params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 } });
+}
+
+/** Returns a frame whose blocks are not compressed. Reading a single such block needs no decompressor. */
+export function rawFrame(body: Buffer): Buffer {
+  const parts = [rawFrameHeader(body.length)];
+  // An empty body has a block too.
+  for (let start = 0; start < Math.max(1, body.length); start += BLOCK_BYTES_MAX) {
+    const block = body.subarray(start, start + BLOCK_BYTES_MAX);
+    parts.push(rawBlockHeader(block.length, { isLast: start + block.length === body.length }), block);
+  }
+  return Buffer.concat(parts);
 }
 
 /** Returns the content of the first frame, and the bytes after that frame. */
 export function readZstd(data: Buffer, length: number): { body: Buffer; rest: Buffer } {
   const end = frameEnd(data);
-  const isRaw = length < COMPRESSED_BYTES_MIN && rawFrameHeader(length).equals(data.subarray(0, end - length));
-  const body = isRaw
+  const body = isOneRawBlock(data.subarray(0, end - length), length)
     ? data.subarray(end - length, end)
     : zlib.zstdDecompressSync(data.subarray(0, end), { maxOutputLength: length });
   if (body.length !== length || end > data.length) throw new Error("invalid zstd frame");
   return { body, rest: data.subarray(end) };
 }
 
-/** Includes the header of the only block. */
+function isOneRawBlock(headers: Buffer, length: number): boolean {
+  if (length > BLOCK_BYTES_MAX) return false;
+  return headers.equals(Buffer.concat([rawFrameHeader(length), rawBlockHeader(length, { isLast: true })]));
+}
+
 function rawFrameHeader(length: number): Buffer {
-  const header = Buffer.concat([RAW_FRAME_START], 12);
+  const header = Buffer.concat([RAW_FRAME_START], 9);
   header.writeUInt32LE(length, 5);
-  header.writeUIntLE((length << 3) | 1, 9, 3);
+  return header;
+}
+
+function rawBlockHeader(length: number, { isLast }: { isLast: boolean }): Buffer {
+  const header = Buffer.allocUnsafe(3);
+  header.writeUIntLE((length << 3) | Number(isLast), 0, 3);
   return header;
 }
 

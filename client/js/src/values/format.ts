@@ -6,7 +6,7 @@
  */
 import { createHash, randomBytes } from "node:crypto";
 import { detached } from "../runtime.js";
-import { COMPRESSED_BYTES_MIN, readLz4, readZstd, zstdFrame } from "./compression.js";
+import { COMPRESSED_BYTES_MIN, type Compression, compressedFrame, rawFrame, readLz4, readZstd } from "./compression.js";
 import { pack } from "./pack.js";
 import type { Template } from "./template.js";
 import { type CustomTypes, type Packed, VALUE_BYTES_MAX } from "./types.js";
@@ -24,10 +24,13 @@ const STAMP_BYTES = 8 + 2 * STAMP_PART_BYTES;
 const MARKER_START = Buffer.from([ZSTD, 0, 0, 0, 0]);
 
 /** Throws if a reader would not get the same value. */
-export function encode(value: unknown, customTypes: CustomTypes): Buffer {
+export function encode(value: unknown, customTypes: CustomTypes, compression: Compression = "zstd"): Buffer {
   const { body, annotations } = pack(value, customTypes);
-  if (annotations) return Buffer.concat([framed(body), skippableFrame(ANNOTATIONS_MAGIC, annotations)]);
-  const compressed = body.length >= COMPRESSED_BYTES_MIN ? framed(body) : undefined;
+  const compresses = compression === "zstd" && body.length >= COMPRESSED_BYTES_MIN;
+  const compressed = compresses ? framed(body, compressedFrame) : undefined;
+  if (annotations) {
+    return Buffer.concat([compressed ?? framed(body, rawFrame), skippableFrame(ANNOTATIONS_MAGIC, annotations)]);
+  }
   return compressed && compressed.length <= body.length ? compressed : Buffer.concat([Buffer.of(PLAIN), body]);
 }
 
@@ -41,7 +44,8 @@ export function stamped(stored: Buffer, tags: readonly string[]): Buffer {
   // Next.js aborts a prerender that uses random numbers.
   const random = detached(() => randomBytes(STAMP_PART_BYTES));
   const stamp = skippableFrame(STAMP_MAGIC, Buffer.concat([random, digestOf(tags)]));
-  return Buffer.concat([stored[0] === ZSTD ? stored : framed(stored.subarray(1)), stamp]);
+  // A value that `encode` has left plain stays so.
+  return Buffer.concat([stored[0] === ZSTD ? stored : framed(stored.subarray(1), rawFrame), stamp]);
 }
 
 /** Returns true if the bytes are those of one write, with exactly these tags. */
@@ -80,8 +84,8 @@ function unwrap(stored: Buffer): Packed {
   return { body, annotations: rest.subarray(8, 8 + rest.readUInt32LE(4)) };
 }
 
-function framed(body: Buffer): Buffer {
-  return Buffer.concat([Buffer.of(ZSTD), uint32(body.length), zstdFrame(body)]);
+function framed(body: Buffer, frameOf: (body: Buffer) => Buffer): Buffer {
+  return Buffer.concat([Buffer.of(ZSTD), uint32(body.length), frameOf(body)]);
 }
 
 function skippableFrame(magic: number, content: Buffer): Buffer {
