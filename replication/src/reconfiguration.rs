@@ -55,6 +55,8 @@ struct GroupView {
     last_index: u64,
     /// Other voters that should not lead: slow, silent, or on probation.
     unfit: BTreeSet<ReplicaId>,
+    /// Those of them that have lagged or lost the leadership. That ends after a time, which grows with each relapse.
+    on_probation: BTreeSet<ReplicaId>,
     /// Other voters that should not lead only because of their links. They still count for a majority.
     poorly_linked: BTreeSet<ReplicaId>,
     /// Other voters that have not answered since this leader got the placement. In an idle group, they still seem caught up.
@@ -258,12 +260,15 @@ fn next_step(view: &GroupView, placement: &Placement) -> MembershipStep {
         return if leads_as_planned { MembershipStep::Settled } else { MembershipStep::Wait };
     }
     // A leader outside the placement does not wait for a fit successor, because it blocks the membership
-    // change.
+    // change. It only waits for the end of a probation, since each failed attempt interrupts the service; and not
+    // even for that if its node is leaving, and may have little time.
+    let is_leaving = view.draining.contains(&view.local_replica);
+    let may_try = |id: &ReplicaId| is_leaving || !view.on_probation.contains(id);
     let rank = |id: &ReplicaId| {
         let is_fit = !view.unfit.contains(id) && !view.poorly_linked.contains(id);
         (is_fit, Some(*id) == placement.leader, view.matched.get(id).copied())
     };
-    match target.iter().copied().max_by_key(rank) {
+    match target.iter().copied().filter(may_try).max_by_key(rank) {
         Some(successor) if view.is_caught_up(successor) => {
             MembershipStep::TransferLeadership(successor)
         }
@@ -289,7 +294,7 @@ pub(crate) async fn run_reconfiguration(
         if placed.0 != epoch {
             placed = (epoch, Instant::now());
         }
-        history.observe(&group, placement.as_ref().and_then(|placement| placement.leader));
+        history.observe(&group, placement.as_ref());
         if is_stuck {
             history.replace_stuck_leader(&group).await;
         } else if let Some((map, placement)) = map.zip(placement)
@@ -374,6 +379,7 @@ fn observe_group(
         matched: matched.filter_map(|(&id, at)| Some((id, at.as_ref()?.index))).collect(),
         last_index: metrics.last_log_index.unwrap_or(0),
         unfit: BTreeSet::new(),
+        on_probation: BTreeSet::new(),
         poorly_linked: BTreeSet::new(),
         silent: BTreeSet::new(),
         draining: draining.map(|(&id, _)| id).collect(),
@@ -391,6 +397,8 @@ fn observe_group(
     let caught_up = others.map(|&voter| (voter, view.is_caught_up(voter))).collect();
     group.health.followers().observe(Instant::now(), &caught_up);
     view.unfit = group.unhealthy_voters(&metrics);
+    let is_on_probation = |&id: &ReplicaId| group.health.followers().is_on_probation(id);
+    view.on_probation = view.unfit.iter().copied().filter(is_on_probation).collect();
     view.poorly_linked = &group.unfit_voters(&metrics) - &view.unfit;
     Some((view, *effective.log_id()))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
-use scatterhoard_ring::ReplicaId;
+use scatterhoard_ring::{Placement, ReplicaId};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -28,8 +28,9 @@ pub(crate) struct LeaderHistory {
 }
 
 impl LeaderHistory {
-    /// Tracks changes of the leader. A planned leader that has lost the leadership is put on probation.
-    pub(crate) fn observe(&mut self, group: &RaftReplica, planned: Option<ReplicaId>) {
+    /// Tracks changes of the leader. One that has lost the leadership is put on probation if it was the planned leader, or
+    /// if the new one is outside the placement.
+    pub(crate) fn observe(&mut self, group: &RaftReplica, placement: Option<&Placement>) {
         let Some(leader) = group.leader_state().leader.map(|it| it.replica) else { return };
         let Some(before) = self.leader.replace(leader).filter(|&before| before != leader) else {
             return;
@@ -39,7 +40,10 @@ impl LeaderHistory {
         if leader == me {
             followers.reset_timers(now);
         }
-        if before != me && planned == Some(before) {
+        let has_failed = |it: &Placement| {
+            it.leader == Some(before) || it.replicas.iter().all(|it| it.id != leader)
+        };
+        if before != me && placement.is_some_and(has_failed) {
             followers.record_lost_leadership(now, before);
         }
     }

@@ -30,6 +30,7 @@ fn view(voters: &[u64], learners: &[u64]) -> GroupView {
         matched: all.map(|&id| (ReplicaId::new(id), 1000)).collect(),
         last_index: 1000,
         unfit: BTreeSet::new(),
+        on_probation: BTreeSet::new(),
         poorly_linked: BTreeSet::new(),
         silent: BTreeSet::new(),
         draining: BTreeSet::new(),
@@ -183,6 +184,18 @@ fn the_leadership_is_not_transferred_to_a_replica_on_probation() {
         &placement(&[2, 3], Some(3)),
         &MembershipStep::TransferLeadership(ReplicaId::new(3)),
     );
+}
+
+#[test]
+fn a_leader_outside_the_placement_waits_for_a_probation_unless_it_is_leaving() {
+    let transfer = |to| MembershipStep::TransferLeadership(ReplicaId::new(to));
+    let failed =
+        |voters| GroupView { unfit: ids(&[2, 3]), on_probation: ids(&[2]), ..view(voters, &[]) };
+    let target = placement(&[2], Some(2));
+    check(&failed(&[1, 2]), &target, &MembershipStep::Wait);
+    check(&GroupView { draining: ids(&[1]), ..failed(&[1, 2]) }, &target, &transfer(2));
+    check(&GroupView { on_probation: ids(&[]), ..failed(&[1, 2]) }, &target, &transfer(2));
+    check(&failed(&[1, 2, 3]), &placement(&[2, 3], Some(2)), &transfer(3));
 }
 
 #[test]
