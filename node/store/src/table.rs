@@ -6,6 +6,7 @@ pub(crate) mod changes;
 pub(crate) mod entry_meta;
 pub(crate) mod item;
 pub(crate) mod key_hash;
+pub(crate) mod long_value;
 mod many_keys;
 pub(crate) mod prefetch;
 pub(crate) mod reader;

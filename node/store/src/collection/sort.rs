@@ -387,7 +387,7 @@ impl<'s> Sorter<'_, 's> {
         Ok(match field {
             None => match reader.find_and_touch(&self.key).filter(|it| it.kind().is_string()) {
                 // Every sort with patterns is an attempt first, and then runs on plain copies.
-                Some(item) if item.is_compressed() => return Err(OpError::Interrupted),
+                Some(item) if item.needs_expansion() => return Err(OpError::Interrupted),
                 item => item.map(|it| it.uncompressed_value()),
             },
             Some(name) => {

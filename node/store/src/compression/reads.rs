@@ -10,7 +10,7 @@ use crate::operation::description::ValueUse;
 use crate::table::item::{Item, ValueKind};
 use crate::table::key_hash::KeyHash;
 use crate::table::reader::Reader;
-use crate::{SetCondition, SetReply, Store, Write, keys_of_write};
+use crate::{Store, Write, keys_of_write};
 
 /// A key is hot if it is expanded this often, each time within about `RECENT_COUNT` expansions.
 const HOT_READS_COUNT: u16 = 3;
@@ -88,11 +88,7 @@ impl<'s> Reader<'s> {
 
 /// Returns false if a write certainly reads no string.
 pub(super) fn may_expand(write: &Write<'_>) -> bool {
-    let is_blind = matches!(
-        write,
-        Write::Set { when: SetCondition::Always, reply: SetReply::Done, .. } | Write::Expire { .. }
-    );
-    !is_blind && !matches!(write.describe().value, ValueUse::Ignored | ValueUse::Element(_))
+    !matches!(write.describe().value, ValueUse::Ignored | ValueUse::Unread | ValueUse::Element(_))
 }
 
 impl Store {

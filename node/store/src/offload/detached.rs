@@ -154,14 +154,14 @@ impl DetachedKeys {
             && let Some(item) = source.find_and_touch(key)
         {
             self.copied_bytes += key.len() + item.value_len();
-            if item.is_compressed() {
+            if item.needs_expansion() {
                 self.expanded_bytes += item.value_len();
             }
             self.table.insert(hash, copy(item));
         }
     }
 
-    /// The plain size of the copied values that are compressed in their store.
+    /// The plain size of the copied values that are compressed in their store, or patched.
     #[must_use]
     pub const fn expanded_bytes(&self) -> usize {
         self.expanded_bytes

@@ -1,7 +1,8 @@
 //! Tentative writes on top of a store, for scripts and transactions. A key is copied before its first write, so the
 //! store does not change: it can serve reads and snapshots meanwhile, and a rollback only drops the overlay.
 //!
-//! The copy of a large collection shares its nodes with the original, so it takes constant time.
+//! The copy of a large collection shares its nodes with the original, and that of a long string its bytes. So both take
+//! constant time.
 //!
 //! All copies are in one table, so a write may have keys in several slots. The overlay has no load leases and no
 //! pending writes to databases. Rejected: writing to the store and undoing it, which needs the store locked for the
@@ -47,6 +48,8 @@ pub struct Overlay {
     is_flushed: bool,
     /// Memory of the trees at the time of their copy, which shares their nodes.
     shared_bytes: usize,
+    /// True if a copy has shared a long value. [`Self::bytes`] is then no bound for the lengths of values.
+    has_long_values: bool,
     /// Cost of the writes to collections: see [`Write::work_bytes`].
     work_bytes: usize,
     scope: EntryScope,
@@ -80,6 +83,7 @@ impl Overlay {
             keys: CopiedKeys::default(),
             is_flushed: false,
             shared_bytes: 0,
+            has_long_values: false,
             work_bytes: 0,
             scope,
             seed: store.seed,
@@ -116,6 +120,11 @@ impl Overlay {
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.table_bytes().saturating_sub(self.shared_bytes) + self.keys.bytes()
+    }
+
+    /// Returns true if the values of all copies together are shorter than this.
+    pub(crate) fn is_shorter_than(&self, bytes: usize) -> bool {
+        !self.has_long_values && self.bytes() < bytes
     }
 
     fn table_bytes(&self) -> usize {
@@ -160,8 +169,9 @@ impl Overlay {
         if write.describe().value == ValueUse::Ignored {
             parts.value = ItemValue::Plain(b"");
         }
-        let copy = Item::new(parts);
+        let copy = Item::tentative(parts);
         self.shared_bytes += copy.tree().map_or(0, Tree::bytes);
+        self.has_long_values |= copy.is_long();
         self.table.insert(hash, copy);
     }
 

@@ -312,11 +312,11 @@ impl Overlay {
         match (cost, value) {
             (Cost::AddedRegisters { .. }, _) => lengths.map(hyperloglog_add_work_bytes).sum(),
             (Cost::MergedRegisters { .. }, _) => write.work_bytes(),
-            _ if self.bytes() < SMALL_OVERLAY_BYTES => 0,
+            _ if self.is_shorter_than(SMALL_OVERLAY_BYTES) => 0,
             (_, ValueUse::Edited) => keys_of_write(write)
                 .map(|key| crate::EXPANSION_COST * self.compressed_length_of(key))
                 .sum(),
-            (_, ValueUse::Element(_)) => 0,
+            (_, ValueUse::Unread | ValueUse::Element(_)) => 0,
             (_, ValueUse::Ignored | ValueUse::Examined | ValueUse::Returned | ValueUse::Copied) => {
                 lengths.sum()
             }

@@ -81,6 +81,8 @@ pub(crate) struct ReadDescription<'r, 'a> {
 pub(crate) enum ValueUse<'a> {
     /// None: neither its effect nor its reply depends on their bytes.
     Ignored,
+    /// It reads at most a few bytes, but may keep the values.
+    Unread,
     /// It may read them completely.
     Examined,
     /// The reply may contain the string of its key.
@@ -95,10 +97,13 @@ pub(crate) enum ValueUse<'a> {
 
 impl ValueUse<'_> {
     #[inline(always)]
-    pub(crate) const fn of_set(reply: SetReply) -> Self {
-        match reply {
-            SetReply::OldValue => Self::Returned,
-            SetReply::Done | SetReply::Count | SetReply::Version => Self::Examined,
+    pub(crate) const fn of_set(when: &SetCondition<'_>, reply: SetReply) -> Self {
+        match (reply, when) {
+            (SetReply::OldValue, _) => Self::Returned,
+            (_, SetCondition::Always | SetCondition::Absent | SetCondition::Present) => {
+                Self::Unread
+            }
+            (SetReply::Done | SetReply::Count | SetReply::Version, _) => Self::Examined,
         }
     }
 }

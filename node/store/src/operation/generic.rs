@@ -69,7 +69,7 @@ impl Writer<'_> {
         if target.value_at.is_some() && !replace {
             return Ok(Reply::Int(0));
         }
-        let source = Item::new(self.table.item(source).parts());
+        let source = self.table.item(source).unshared();
         self.put_parts(to, source.parts());
         Ok(Reply::Int(1))
     }

@@ -135,7 +135,7 @@ impl<'a> Write<'a> {
     pub(crate) fn describe(&self) -> WriteDescription<'_, 'a> {
         match self {
             Self::Set { key, expiry, when, reply, .. } => write_description! {
-                keys: One(key), value: ValueUse::of_set(*reply), memory: Needed,
+                keys: One(key), value: ValueUse::of_set(when, *reply), memory: Needed,
                 changed: Changed::of_set(when, *reply), events: SetIf(when, expiry), cost: Cost::of_condition(when),
                 version: First,
             },
@@ -144,7 +144,7 @@ impl<'a> Write<'a> {
                 changed: Always, events: Confirmed(SET), cost: Short, version: First,
             },
             Self::SetManyIfAbsent { pairs } => write_description! {
-                keys: Pairs(pairs), value: Examined, memory: Needed,
+                keys: Pairs(pairs), value: Unread, memory: Needed,
                 changed: IfMet, events: Confirmed(SET), cost: Short, version: First,
             },
             Self::GetExpire { key, expiry } => write_description! {
@@ -221,11 +221,11 @@ impl<'a> Write<'a> {
                 changed: Always, events: Deleted, cost: Short, version: First,
             },
             Self::Expire { key, expiry, .. } => write_description! {
-                keys: One(key), value: Examined, memory: NotNeeded,
+                keys: One(key), value: Unread, memory: NotNeeded,
                 changed: UnlessEmpty, events: Deadline(expiry), cost: Short, version: First,
             },
             Self::Persist { key } => write_description! {
-                keys: One(key), value: Examined, memory: NotNeeded,
+                keys: One(key), value: Unread, memory: NotNeeded,
                 changed: UnlessEmpty, events: Persisted, cost: Short, version: First,
             },
             Self::Rename { from, to, .. } => write_description! {
@@ -248,12 +248,12 @@ impl<'a> Write<'a> {
             Self::Collection { key, op } => op.describe(key),
             Self::MultiKey(op) => op.describe(),
             Self::SetWithOptions { key, options, when, reply, .. } => write_description! {
-                keys: One(key), value: ValueUse::of_set(*reply), memory: Needed,
+                keys: One(key), value: ValueUse::of_set(when, *reply), memory: Needed,
                 changed: Changed::of_set(when, *reply), events: SetIf(when, &options.expiry), cost: Short,
                 version: First,
             },
             Self::SetTags { key, .. } => write_description! {
-                keys: One(key), value: Examined, memory: Needed,
+                keys: One(key), value: Unread, memory: Needed,
                 changed: UnlessEmpty, events: Own, cost: Short, version: First,
             },
             Self::RestoreWithAttributes { key, value, .. } => write_description! {
@@ -277,7 +277,7 @@ impl<'a> Write<'a> {
                 changed: UnlessEmpty, events: Nothing, cost: Short, version: First,
             },
             Self::ReserveFilter { key, .. } => write_description! {
-                keys: One(key), value: Examined, memory: Needed,
+                keys: One(key), value: Unread, memory: Needed,
                 changed: Always, events: Written(('d', "bf.reserve")), cost: Short, version: First,
             },
             Self::AddToFilter { key, items, .. } => write_description! {

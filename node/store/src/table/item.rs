@@ -9,22 +9,26 @@
 //! ```
 //! If a length does not fit into its one or two bytes, both follow with four bytes each.
 //! The allocation has the size class of its content, so the class follows from the header, and a value can
-//! change in place if the class stays the same.
+//! change in place if the class stays the same. A [long value](crate::table::long_value) has its own allocation.
 #![allow(unsafe_code)]
 
 mod compressed;
+mod long;
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::borrow::Cow;
 use std::ops::Range;
 use std::ptr::NonNull;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 pub(crate) use self::compressed::{Frame, ItemValue};
+use self::long::{LONG_CODES, LONG_FILTER, LONG_MODIFIED, long_code};
 use crate::UnixMillis;
 use crate::collection::tree::Tree;
 use crate::table::access::Access;
 use crate::table::entry_meta::EntryMeta;
+use crate::table::long_value::{LongValue, View};
 pub(crate) use crate::table::value_type::ValueKind;
 
 /// Fields of an item.
@@ -47,9 +51,10 @@ pub(crate) struct ItemParts<'a> {
 /// the item is borrowed mutably. With [`FLAG_TREE`], the header has a pointer from `Box<Tree>`, which the item owns.
 pub(crate) struct Item(NonNull<u8>);
 
-// SAFETY: an item is the only owner of its allocation and its box, a tree is `Send`, and a codec is `Send` and `Sync`.
+// SAFETY: an item is the only owner of its allocation and its box, a tree is `Send`, and codecs and long values are `Send`
+// and `Sync`.
 unsafe impl Send for Item {}
-// SAFETY: through `&Item` only the access word changes, which is atomic, and a tree and a codec are `Sync`.
+// SAFETY: through `&Item` only the access word changes, which is atomic, and trees, codecs and long values are `Sync`.
 unsafe impl Sync for Item {}
 
 const CACHE_LINE_BYTES: usize = 64;
@@ -74,8 +79,12 @@ impl Item {
     #[inline]
     pub(crate) fn new(parts: ItemParts<'_>) -> Self {
         match parts.value {
+            ItemValue::Plain(value) if long_code(parts.kind, value.len()).is_some() => {
+                Self::with_long(parts, Arc::new(LongValue::new(View::Whole(value))))
+            }
             ItemValue::Plain(value) => Self::with_value_len(parts, value, value.len()),
             ItemValue::Compressed(frame) => Self::with_frame(parts, frame),
+            ItemValue::Long(long) => Self::with_long(parts, long.share()),
         }
     }
 
@@ -137,15 +146,36 @@ impl Item {
 
     #[inline]
     fn stored_value(&self) -> ItemValue<'_> {
-        self.frame()
-            .map_or_else(|| ItemValue::Plain(self.uncompressed_value()), ItemValue::Compressed)
+        if !self.has_pointer() {
+            return ItemValue::Plain(self.slice(self.value_at(), self.stored_len()));
+        }
+        let long = || ItemValue::Long(self.long().expect("no other form has a pointer"));
+        self.frame().map_or_else(long, ItemValue::Compressed)
     }
 
-    /// The value of an item that cannot be compressed: it is no string, or its store has no compressor.
+    /// The value of an item that is not compressed.
+    #[inline]
+    pub(crate) fn view(&self) -> View<'_> {
+        match self.stored_value() {
+            ItemValue::Plain(value) => View::Whole(value),
+            ItemValue::Long(long) => long.get().view(),
+            ItemValue::Compressed(_) => unreachable!("a frame is no value"),
+        }
+    }
+
+    /// Returns true if [`Self::value`] makes a copy: the value is compressed or patched.
+    #[inline]
+    pub(crate) fn needs_expansion(&self) -> bool {
+        self.has_pointer() && (self.is_compressed() || matches!(self.view(), View::Patched(_)))
+    }
+
+    /// The value of an item that [needs no expansion](Self::needs_expansion), such as a collection.
     #[inline]
     pub(crate) fn uncompressed_value(&self) -> &[u8] {
-        assert!(!self.is_compressed(), "a frame is no value");
-        self.slice(self.value_at(), self.stored_len())
+        match self.view() {
+            View::Whole(value) => value,
+            View::Patched(_) => unreachable!("patches are no value"),
+        }
     }
 
     /// The length of the value in its present form.
@@ -186,7 +216,11 @@ impl Item {
     }
 
     pub(crate) fn kind(&self) -> ValueKind {
-        ValueKind::from_code(self.flags() >> KIND_SHIFT).unwrap_or(ValueKind::Plain)
+        match self.flags() >> KIND_SHIFT {
+            LONG_MODIFIED => ValueKind::Modified,
+            LONG_FILTER => ValueKind::Filter,
+            code => ValueKind::from_code(code).unwrap_or(ValueKind::Plain),
+        }
     }
 
     /// Returns true for a negative entry.
@@ -240,10 +274,12 @@ impl Item {
         }
     }
 
-    /// Size of the allocation, and of the tree.
+    /// Size of the allocation, and of the tree or the long value.
     #[inline(always)]
     pub(crate) fn bytes(&self) -> usize {
-        item_class(self.bytes_used()) + self.tree().map_or(0, Tree::bytes)
+        item_class(self.bytes_used())
+            + self.tree().map_or(0, Tree::bytes)
+            + self.long().map_or(0, |long| long.get().bytes())
     }
 
     /// As [`Self::expanded_bytes`], with an upper bound of the [plain](crate::collection::plain) form of a tree.
@@ -276,7 +312,7 @@ impl Item {
         }
     }
 
-    /// The value, for changes in place.
+    /// The value, for changes in place. A long one is copied: see [`Self::write_bytes`].
     #[inline]
     pub(crate) fn value_mut(&mut self) -> &mut [u8] {
         self.make_plain();
@@ -286,7 +322,7 @@ impl Item {
     }
 
     /// Appends these bytes to the value, then `zeros_count` zeros.
-    pub(crate) fn extend_value(&mut self, bytes: &[u8], zeros_count: usize) {
+    fn extend_value(&mut self, bytes: &[u8], zeros_count: usize) {
         self.make_plain();
         let before = self.stored_len();
         self.resize_value(before + bytes.len() + zeros_count);
@@ -316,15 +352,27 @@ impl Item {
     #[inline]
     pub(crate) fn set_value(&mut self, value: &[u8], kind: ValueKind) {
         debug_assert!(self.tree().is_none(), "a tree has no value");
-        self.release_codec();
+        if let Some(code) = long_code(kind, value.len()) {
+            return self.set_long(value, kind, code);
+        }
+        self.release_pointer();
         self.resize_value(value.len());
         let at = self.value_at();
         self.write(at, value);
         self.write_kind(kind as u8);
     }
 
-    /// Writes `bytes` at `offset` of the value. The value grows if necessary; a gap is filled with zeros.
+    /// As [`Self::write_bytes`], for a string, which then counts as modified.
     pub(crate) fn write_value(&mut self, offset: usize, bytes: &[u8]) {
+        self.write_bytes(offset, bytes);
+        self.write_kind(if self.is_long() { LONG_MODIFIED } else { ValueKind::Modified as u8 });
+    }
+
+    /// Writes `bytes` at `offset` of the value. The value grows if necessary; a gap is filled with zeros.
+    pub(crate) fn write_bytes(&mut self, offset: usize, bytes: &[u8]) {
+        if self.is_long() || long_code(self.kind(), offset + bytes.len()).is_some() {
+            return self.write_long(offset, bytes);
+        }
         self.make_plain();
         let before = self.stored_len();
         if offset + bytes.len() > before {
@@ -334,7 +382,6 @@ impl Item {
         }
         let at = self.value_at() + offset;
         self.write(at, bytes);
-        self.set_kind(ValueKind::Modified);
     }
 
     pub(crate) fn set_deadline(&mut self, deadline: Option<UnixMillis>) {
@@ -352,6 +399,35 @@ impl Item {
     pub(crate) fn set_kind(&mut self, kind: ValueKind) {
         self.make_plain();
         self.write_kind(kind as u8);
+    }
+
+    /// Returns true if the stored value starts with a pointer: to a codec, or to a long value.
+    #[inline]
+    fn has_pointer(&self) -> bool {
+        self.flags() >> KIND_SHIFT >= LONG_CODES.start
+    }
+
+    /// Gives up that pointer. The value is then meaningless, and the caller must replace or free it.
+    #[inline]
+    fn release_pointer(&mut self) {
+        if self.has_pointer() {
+            self.release_codec();
+            self.release_long();
+        }
+    }
+
+    /// Moves the plain value into the item. Must precede each change of the stored value or of its kind.
+    #[inline]
+    fn make_plain(&mut self) {
+        if self.has_pointer() {
+            *self = self.inlined();
+        }
+    }
+
+    #[cold]
+    fn inlined(&self) -> Self {
+        let value = self.value();
+        Self::with_value_len(self.parts(), &value, value.len())
     }
 
     fn write_kind(&mut self, code: u8) {
@@ -464,7 +540,7 @@ impl Item {
 
 impl Drop for Item {
     fn drop(&mut self) {
-        self.release_codec();
+        self.release_pointer();
         if let Some(pointer) = self.tree_pointer() {
             // SAFETY: the item owns the box (invariant), which is not used afterwards.
             drop(unsafe { Box::from_raw(pointer) });

@@ -45,9 +45,9 @@ impl<'s> Reader<'s> {
         self.find_each(keys, |item, hash| {
             self.count_read(keys[values.len()], hash, item);
             let item = item.inspect(|item| self.touch(item, hash));
-            compressed.extend(item.filter(|it| it.is_compressed()).map(|it| (values.len(), it)));
+            compressed.extend(item.filter(|it| it.needs_expansion()).map(|it| (values.len(), it)));
             let value = item
-                .filter(|it| it.kind().is_string() && !it.is_compressed())
+                .filter(|it| it.kind().is_string() && !it.needs_expansion())
                 .map(Item::uncompressed_value);
             // For the encoding of the reply: the end of a value may be beyond the lines that are loaded.
             let value = value.inspect(|value| prefetch(*value));

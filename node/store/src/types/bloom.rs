@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::log::write_codec::logged;
 use crate::table::item::{Item, ValueKind};
+use crate::table::long_value::View;
 use crate::table::reader::Reader;
 use crate::table::slot_table::EntryRef;
 use crate::table::writer::{NewEntry, Outcome, Writer};
@@ -90,42 +91,46 @@ pub(crate) struct BloomFilter<'a> {
     expansion: u16,
     error_bits: u8,
     layers_count: usize,
-    layers: &'a [u8],
+    value: View<'a>,
 }
 
 #[derive(Clone, Copy)]
-struct Layer<'a> {
+struct Layer {
     capacity: u64,
     items: u64,
     /// Number of bits that each item sets.
     hashes_count: u32,
-    bits: &'a [u8],
+    /// Position of the bit array in the value.
+    offset: usize,
+    bytes: usize,
 }
 
 impl<'a> BloomFilter<'a> {
     /// Returns `None` if the value is not a valid filter.
     pub(crate) fn parse(value: &'a [u8]) -> Option<Self> {
-        let (head, layers) = value.split_first_chunk::<HEADER_BYTES>()?;
-        let [low, high, error_bits, layers_count] = *head;
-        let expansion = u16::from_le_bytes([low, high]);
-        let filter = Self { expansion, error_bits, layers_count: layers_count.into(), layers };
-        let (mut layers_read, mut bytes_read) = (0, 0);
+        let filter = Self::new(View::Whole(value));
+        let (mut layers_read, mut bytes_read) = (0, HEADER_BYTES);
         for layer in filter.layers() {
-            let is_valid =
-                !layer.bits.is_empty() && layer.capacity > 0 && layer.items <= layer.capacity;
+            let is_valid = layer.bytes > 0 && layer.capacity > 0 && layer.items <= layer.capacity;
             layers_read += usize::from(is_valid);
-            bytes_read += LAYER_HEADER_BYTES + layer.bits.len();
+            bytes_read += LAYER_HEADER_BYTES + layer.bytes;
         }
-        let is_valid = (1..=FilterLayout::ERROR_BITS_MAX).contains(&error_bits)
+        let is_valid = (1..=FilterLayout::ERROR_BITS_MAX).contains(&filter.error_bits)
             && (1..=LAYERS_MAX).contains(&filter.layers_count)
-            && (layers_read, bytes_read) == (filter.layers_count, layers.len());
+            && (layers_read, bytes_read) == (filter.layers_count, value.len());
         is_valid.then_some(filter)
     }
 
+    fn new(value: View<'a>) -> Self {
+        let [low, high, error_bits, layers_count] = value.array::<HEADER_BYTES>(0);
+        let expansion = u16::from_le_bytes([low, high]);
+        Self { expansion, error_bits, layers_count: layers_count.into(), value }
+    }
+
     /// Returns true if the item may have been added. There are no false negatives.
-    pub(crate) fn contains(self, item: &[u8]) -> bool {
-        let hash = ItemHash::new(item);
-        self.layers().any(|layer| layer.contains(hash))
+    fn contains(self, hash: ItemHash) -> bool {
+        let is_set = |(offset, mask)| self.value.array::<1>(offset)[0] & mask != 0;
+        self.layers().any(|layer| layer.bits_of(hash).all(is_set))
     }
 
     pub(crate) fn info_field(self, field: FilterField) -> Reply<'static> {
@@ -134,7 +139,7 @@ impl<'a> BloomFilter<'a> {
             FilterField::Capacity => {
                 number(self.layers().fold(0, |sum, it| sum.saturating_add(it.capacity)))
             }
-            FilterField::Size => number((HEADER_BYTES + self.layers.len()) as u64),
+            FilterField::Size => number(self.value.len() as u64),
             FilterField::Filters => number(self.layers_count as u64),
             FilterField::Items => {
                 number(self.layers().fold(0, |sum, it| sum.saturating_add(it.items)))
@@ -157,27 +162,21 @@ impl<'a> BloomFilter<'a> {
     }
 
     /// The layers in order, up to the first truncated one.
-    fn layers(self) -> impl Iterator<Item = Layer<'a>> {
-        let mut rest = self.layers;
+    fn layers(self) -> impl Iterator<Item = Layer> {
+        let mut end = HEADER_BYTES;
         let numbers = 0..self.layers_count;
         numbers.map_while(move |number| {
-            let (head, after) = rest.split_first_chunk::<LAYER_HEADER_BYTES>()?;
+            let head = self.value.array::<LAYER_HEADER_BYTES>(end);
             let (fields, _) = head.as_chunks::<8>();
             let [capacity, items, bytes] = [0, 1, 2].map(|at| u64::from_le_bytes(fields[at]));
-            let (bits, after) = after.split_at_checked(usize::try_from(bytes).ok()?)?;
-            rest = after;
+            let (offset, bytes) = (end + LAYER_HEADER_BYTES, usize::try_from(bytes).ok()?);
+            end = offset.checked_add(bytes).filter(|&end| end <= self.value.len())?;
             let hashes = hashes_count(self.expansion, self.error_bits, number);
-            Some(Layer { capacity, items, hashes_count: hashes, bits })
+            Some(Layer { capacity, items, hashes_count: hashes, offset, bytes })
         })
     }
 
-    /// Offset of the last layer in the value.
-    fn last_layer_offset(self) -> usize {
-        let before = self.layers().take(self.layers_count - 1);
-        HEADER_BYTES + before.map(|it| LAYER_HEADER_BYTES + it.bits.len()).sum::<usize>()
-    }
-
-    fn last_layer(self) -> Layer<'a> {
+    fn last_layer(self) -> Layer {
         self.layers().last().expect("a filter has at least one layer")
     }
 
@@ -196,10 +195,11 @@ impl<'a> BloomFilter<'a> {
     }
 }
 
-impl Layer<'_> {
-    fn contains(self, hash: ItemHash) -> bool {
-        let mut positions = hash.bit_positions(self.hashes_count, self.bits.len());
-        positions.all(|position| self.bits[position / 8] & (1 << (position % 8)) != 0)
+impl Layer {
+    /// The bits of an item: for each one the offset of its byte in the value, and its mask.
+    fn bits_of(self, hash: ItemHash) -> impl Iterator<Item = (usize, u8)> {
+        let positions = hash.bit_positions(self.hashes_count, self.bytes);
+        positions.map(move |position| (self.offset + position / 8, 1 << (position % 8)))
     }
 }
 
@@ -309,26 +309,28 @@ impl Writer<'_> {
     fn add_item(&mut self, at: EntryRef, item: &[u8]) -> Result<bool, OpError> {
         let hash = ItemHash::new(item);
         let filter = filter_of(self.table.item(at));
-        if filter.layers().any(|layer| layer.contains(hash)) {
+        if filter.contains(hash) {
             return Ok(false);
         }
         let last = filter.last_layer();
         if last.items >= last.capacity {
             let (capacity, bytes) = filter.next_layer()?;
-            self.check_filter_size(self.table.item(at).value_len(), bytes)?;
+            let (end, layers_count) = (filter.value.len(), filter.layers_count as u8 + 1);
+            self.check_filter_size(end, bytes)?;
             self.table.modify(at, |stored| {
-                stored.extend_value(&encode_layer_header(capacity, bytes), bytes);
-                stored.value_mut()[LAYERS_COUNT_OFFSET] += 1;
+                stored.write_bytes(end + LAYER_HEADER_BYTES + bytes, &[]);
+                stored.write_bytes(end, &encode_layer_header(capacity, bytes));
+                stored.write_bytes(LAYERS_COUNT_OFFSET, &[layers_count]);
             });
         }
-        let filter = filter_of(self.table.item(at));
-        let (last, last_at) = (filter.last_layer(), filter.last_layer_offset());
-        let (hashes, items) = (last.hashes_count, last.items + 1);
+        let last = filter_of(self.table.item(at)).last_layer();
         self.table.modify(at, |stored| {
-            let layer = &mut stored.value_mut()[last_at..];
-            layer[8..16].copy_from_slice(&items.to_le_bytes());
-            let bits = &mut layer[LAYER_HEADER_BYTES..];
-            hash.bit_positions(hashes, bits.len()).for_each(|it| bits[it / 8] |= 1 << (it % 8));
+            let items_offset = last.offset - LAYER_HEADER_BYTES + size_of::<u64>();
+            stored.write_bytes(items_offset, &(last.items + 1).to_le_bytes());
+            for (offset, mask) in last.bits_of(hash) {
+                let [byte] = stored.view().array(offset);
+                stored.write_bytes(offset, &[byte | mask]);
+            }
         });
         Ok(true)
     }
@@ -349,9 +351,9 @@ impl<'s> Reader<'s> {
     ) -> Reply<'s> {
         let item = self.find_and_touch(key).filter(|item| item.kind() == ValueKind::Filter);
         let filter = item.map(filter_of);
-        let mut results = items
-            .iter()
-            .map(|item| Reply::Bool(filter.is_some_and(|filter| filter.contains(item))));
+        let mut results = items.iter().map(|item| {
+            Reply::Bool(filter.is_some_and(|filter| filter.contains(ItemHash::new(item))))
+        });
         match arity {
             FilterArity::One => results.next().unwrap_or(Reply::Bool(false)),
             FilterArity::Many => Reply::Tuple(results.collect()),
@@ -376,10 +378,9 @@ impl<'s> Reader<'s> {
     }
 }
 
-/// The filter in an item of that kind.
+/// The filter in an item of that kind. Filters are validated when they are stored.
 pub(crate) fn filter_of(item: &Item) -> BloomFilter<'_> {
-    BloomFilter::parse(item.uncompressed_value())
-        .expect("filters are validated when they are stored")
+    BloomFilter::new(item.view())
 }
 
 #[cfg(test)]

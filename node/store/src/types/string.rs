@@ -10,6 +10,7 @@ use std::ops::Range;
 use self::conditional::has_digest;
 use crate::collection::replies::integer;
 use crate::table::item::{Item, ValueKind};
+use crate::table::long_value::View;
 use crate::table::reader::Reader;
 use crate::table::writer::{KeySlot, NewEntry, Outcome, Writer};
 use crate::text::number::parse_integer;
@@ -205,6 +206,20 @@ impl<'s> Reader<'s> {
         self.with_string_item(key, |item| to_reply(item.map(|it| self.string_of(it)).as_deref()))
     }
 
+    /// As [`Self::with_string`], for a reply that may need only a part of the value.
+    pub(crate) fn with_view(
+        &self,
+        key: &[u8],
+        to_reply: impl FnOnce(Option<View<'_>>) -> Reply<'s>,
+    ) -> Reply<'s> {
+        self.with_string_item(key, |item| match item {
+            Some(item) if item.is_compressed() => {
+                to_reply(Some(View::Whole(&self.string_of(item))))
+            }
+            item => to_reply(item.map(Item::view)),
+        })
+    }
+
     /// As [`Self::with_string`], without expanding the value.
     pub(crate) fn with_string_item(
         &self,
@@ -219,11 +234,13 @@ impl<'s> Reader<'s> {
 
     pub(crate) fn value_range(&self, key: &[u8], first: i64, last: i64) -> Reply<'s> {
         self.with_string_item(key, |item| {
-            let value = item.map(|it| self.string_of(it)).unwrap_or_default();
-            let range = clip_range(value.len(), first, last);
-            Reply::Bulk(match value {
-                Cow::Borrowed(value) => Cow::Borrowed(&value[range]),
-                Cow::Owned(value) => Cow::Owned(value[range].to_vec()),
+            let range = clip_range(item.map_or(0, Item::value_len), first, last);
+            Reply::Bulk(match item {
+                Some(item) if item.is_compressed() => {
+                    Cow::Owned(self.string_of(item)[range].to_vec())
+                }
+                Some(item) => item.view().range(range),
+                None => Cow::Borrowed(b""),
             })
         })
     }

@@ -103,13 +103,18 @@ impl Overlay {
         (self.bytes() <= budget.copied_bytes).then_some(())
     }
 
-    /// Length of the value that [`Self::prepare`] would copy.
+    /// Length of the value that [`Self::prepare`] would copy, or of a long value that the write would read.
     fn uncopied_bytes(&self, store: &Store, key: &[u8], write: &Write<'_>) -> usize {
-        if write.describe().value == ValueUse::Ignored
-            || self.keys.contains(KeyHash::new(key, self.seed), key)
-        {
+        let value_use = write.describe().value;
+        if value_use == ValueUse::Ignored {
             return 0;
         }
-        self.reader(store).find(key).filter(|it| it.tree().is_none()).map_or(0, Item::value_len)
+        let is_copied = |item: &&Item| match item.is_long() {
+            true => !matches!(value_use, ValueUse::Unread | ValueUse::Edited),
+            false => {
+                item.tree().is_none() && !self.keys.contains(KeyHash::new(key, self.seed), key)
+            }
+        };
+        self.reader(store).find(key).filter(is_copied).map_or(0, Item::value_len)
     }
 }

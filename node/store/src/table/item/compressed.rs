@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use super::long::LongRef;
 use super::{
     FLAG_LONG, Item, ItemParts, KIND_SHIFT, ValueKind, header_bytes, item_class, long_flag,
 };
@@ -21,6 +22,7 @@ const POINTER_BYTES: usize = size_of::<*const Codec>();
 pub(crate) enum ItemValue<'a> {
     Plain(&'a [u8]),
     Compressed(Frame<'a>),
+    Long(LongRef<'a>),
 }
 
 /// A compressed value. Invariant: `codec` is from an `Arc` that has a strong reference during `'a`.
@@ -57,6 +59,10 @@ impl<'a> ItemValue<'a> {
         match self {
             Self::Plain(value) => Cow::Borrowed(value),
             Self::Compressed(frame) => Cow::Owned(frame.codec().expand(frame.bytes)),
+            Self::Long(long) => {
+                let view = long.get().view();
+                view.range(0..view.len())
+            }
         }
     }
 }
@@ -99,7 +105,10 @@ impl Item {
     /// The plain length of the value.
     #[inline]
     pub(crate) fn value_len(&self) -> usize {
-        self.frame().map_or_else(|| self.stored_len(), |frame| plain_len(frame.bytes))
+        if !self.has_pointer() {
+            return self.stored_len();
+        }
+        self.frame().map_or_else(|| self.view().len(), |frame| plain_len(frame.bytes))
     }
 
     /// A plain copy.
@@ -110,7 +119,10 @@ impl Item {
 
     /// [`Self::bytes`] of the plain form.
     pub(crate) fn expanded_bytes(&self) -> usize {
-        self.bytes().wrapping_add_signed(self.saved_bytes())
+        match self.long() {
+            Some(long) => item_class(self.bytes_used()) + long.get().whole_bytes(),
+            None => self.bytes().wrapping_add_signed(self.saved_bytes()),
+        }
     }
 
     /// Memory that compression saves. Only a test makes it negative.
@@ -124,14 +136,6 @@ impl Item {
         let (flags, value_len) = (self.flags(), self.value_len());
         let plain_flags = flags & !FLAG_LONG | long_flag(self.key_len(), value_len);
         self.value_at() - header_bytes(flags) + header_bytes(plain_flags) + value_len
-    }
-
-    /// Must precede each change of the value or of its kind.
-    #[inline]
-    pub(super) fn make_plain(&mut self) {
-        if self.is_compressed() {
-            *self = self.expanded();
-        }
     }
 
     /// Gives up the codec. The value is then meaningless, and the caller must replace or free it.

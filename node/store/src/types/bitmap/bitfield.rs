@@ -3,9 +3,9 @@
 use crate::log::codec::FieldReader;
 use crate::log::write_codec::{Field, logged};
 use crate::table::item::Item;
+use crate::table::long_value::View;
 use crate::table::reader::Reader;
 use crate::table::writer::{NewEntry, Outcome, Writer};
-use crate::types::bitmap::is_set;
 use crate::{CorruptEntry, OpError, Reply};
 
 logged! {
@@ -129,38 +129,39 @@ impl BitField {
     }
 
     /// The 16 bytes from the start of the field as a number, and how many of its bits follow the field.
-    fn window(self, value: &[u8]) -> (u128, u8) {
-        let rest = value.get(self.offset as usize / 8..).unwrap_or_default();
-        let (mut bytes, length) = ([0; 16], rest.len().min(16));
-        bytes[..length].copy_from_slice(&rest[..length]);
+    fn window(self, value: View<'_>) -> (u128, u8) {
+        let bytes = value.array(self.offset as usize / 8);
         (u128::from_be_bytes(bytes), 128 - (self.offset % 8) as u8 - self.kind.bits)
     }
 
-    fn get(self, value: &[u8]) -> i64 {
+    fn get(self, value: View<'_>) -> i64 {
         let (window, shift) = self.window(value);
         self.kind.wrap((window >> shift) as i64)
     }
 
-    fn set(self, value: &mut [u8], number: i64) {
-        let (window, shift) = self.window(value);
+    fn set(self, item: &mut Item, number: i64) {
+        let (window, shift) = self.window(item.view());
         let mask = ((1 << self.kind.bits) - 1) << shift;
         let window = (window & !mask) | (((number as u128) << shift) & mask);
-        let bytes = &mut value[self.offset as usize / 8..self.end_byte()];
-        bytes.copy_from_slice(&window.to_be_bytes()[..bytes.len()]);
+        let start = self.offset as usize / 8;
+        item.write_bytes(start, &window.to_be_bytes()[..self.end_byte() - start]);
     }
 
-    fn apply(self, value: &mut [u8], op: FieldOp) -> Reply<'static> {
-        let before = self.get(value);
+    /// Returns the reply, and true if the value has changed.
+    fn apply(self, item: &mut Item, op: FieldOp) -> (Reply<'static>, bool) {
+        let before = self.get(item.view());
         let (number, overflow) = match op {
-            FieldOp::Get => return Reply::Int(before),
+            FieldOp::Get => return (Reply::Int(before), false),
             FieldOp::Set(number, overflow) if self.kind.is_signed => (number.into(), overflow),
             // As in Redis, a negative number is too large for an unsigned field, not too small.
             FieldOp::Set(number, overflow) => (number.cast_unsigned().into(), overflow),
             FieldOp::Add(delta, overflow) => (i128::from(before) + i128::from(delta), overflow),
         };
-        let Some(after) = self.kind.fit(number, overflow) else { return Reply::Nil };
-        self.set(value, after);
-        Reply::Int(if matches!(op, FieldOp::Set(..)) { before } else { after })
+        let Some(after) = self.kind.fit(number, overflow) else { return (Reply::Nil, false) };
+        if after != before {
+            self.set(item, after);
+        }
+        (Reply::Int(if matches!(op, FieldOp::Set(..)) { before } else { after }), after != before)
     }
 }
 
@@ -175,9 +176,7 @@ impl<'s> Reader<'s> {
         if !BitField::bit(offset).starts_within(value_bytes_max) {
             return Reply::Error(OpError::BitOffset);
         }
-        self.with_string(key, |value| {
-            Reply::Int(is_set(value.unwrap_or_default(), offset as usize).into())
-        })
+        self.with_view(key, |value| Reply::Int(value.map_or(0, |it| BitField::bit(offset).get(it))))
     }
 
     pub(crate) fn get_fields(
@@ -189,8 +188,8 @@ impl<'s> Reader<'s> {
         if !fields.iter().all(|field| field.starts_within(value_bytes_max)) {
             return Reply::Error(OpError::BitOffset);
         }
-        self.with_string(key, |value| {
-            let value = value.unwrap_or_default();
+        self.with_view(key, |value| {
+            let value = value.unwrap_or(View::Whole(b""));
             Reply::Tuple(fields.iter().map(|field| Reply::Int(field.get(value))).collect())
         })
     }
@@ -222,9 +221,9 @@ impl Writer<'_> {
             let mut is_changed = item.value_len() < length;
             item.write_value(length, b"");
             for (field, op) in ops {
-                let before = field.get(item.value_mut());
-                replies.push(field.apply(item.value_mut(), *op));
-                is_changed |= field.get(item.value_mut()) != before;
+                let (reply, has_changed) = field.apply(item, *op);
+                replies.push(reply);
+                is_changed |= has_changed;
             }
             is_changed
         };
