@@ -26,6 +26,7 @@ use crate::table::entry_meta::Tag;
 use crate::table::key_hash::KeyHash;
 use crate::table::prefetch::{CACHED_ENTRY_BYTES_MAX, PREFETCH_KEYS_MAX};
 use crate::table::slot_table::{SlotTable, Usage};
+use crate::table::tag_index::{TagIndex, indexed_count};
 use crate::table::writer::Writer;
 use crate::{EventFilter, OpError, Reply, UnixMillis, Write, keys_of_write};
 
@@ -51,6 +52,7 @@ pub struct Store {
     pub(crate) expire_from: usize,
     usage: Usage,
     pub(crate) block_counts: BlockCounts,
+    pub(crate) tag_index: TagIndex,
     /// `None` under other policies. Not part of the replicated state.
     pub(crate) adaptive: Option<Box<Adaptive>>,
     /// See [`Self::follow_compressor`].
@@ -86,6 +88,14 @@ pub(crate) struct EntryProgress {
     pub(crate) executed_bytes: usize,
     steps_count: u64,
     rehearsed: VecDeque<(u64, Box<Effect>)>,
+}
+
+/// The share of a slot in the totals of its store.
+struct SlotTotals {
+    usage: Usage,
+    garbage_bytes: u64,
+    /// `None` if it has no metadata.
+    tags_count: Option<usize>,
 }
 
 /// The current log entry and the slots that it may change.
@@ -145,6 +155,7 @@ impl Store {
             expire_from: 0,
             usage: Usage::default(),
             block_counts: BlockCounts::new(slots.len().into()),
+            tag_index: TagIndex::new(slots.len().into()),
             adaptive: None,
             compression: None,
             garbage_bytes: 0,
@@ -452,19 +463,27 @@ impl Store {
         result
     }
 
-    /// The usage of a slot, and the bytes of its garbage.
     #[inline]
-    fn totals_of(&self, at: usize) -> (Usage, u64) {
-        (self.slots[at].usage(), self.slots[at].garbage_bytes() as u64)
+    fn totals_of(&self, at: usize) -> SlotTotals {
+        let table = &self.slots[at];
+        SlotTotals {
+            usage: table.usage(),
+            garbage_bytes: table.garbage_bytes() as u64,
+            tags_count: table.slot_meta().map(indexed_count),
+        }
     }
 
     #[inline(always)]
-    fn update_totals(&mut self, at: usize, (before, garbage_before): (Usage, u64)) {
+    fn update_totals(&mut self, at: usize, before: SlotTotals) {
+        let SlotTotals { usage: before, garbage_bytes: garbage_before, tags_count } = before;
         let table = &self.slots[at];
         self.usage = self.usage.plus(table.usage()).minus(before);
         self.block_counts.update(at, before, table.usage());
         self.garbage_bytes = self.garbage_bytes + table.garbage_bytes() as u64 - garbage_before;
         self.deadline_min = self.deadline_min.min(table.deadline_min());
+        if tags_count.is_some() || table.slot_meta().is_some() {
+            self.tag_index.update(&mut self.slots, at, tags_count.unwrap_or(0));
+        }
     }
 
     /// Index of the slot, and whether the current log entry still has to change it.
@@ -568,7 +587,7 @@ impl Store {
         }
     }
 
-    /// Cost: one access per slot, and more only for slots that have items with tags or leases.
+    /// Visits only the slots that the [index](crate::table::tag_index) names.
     fn invalidate_tag(
         &mut self,
         scope: EntryScope,
@@ -576,9 +595,12 @@ impl Store {
         tag: &[u8],
     ) -> Result<Reply<'static>, CorruptEntry> {
         let (tag, index, stamp) = (Tag::from_name(tag), scope.order(), scope.stamp);
-        for slot in slots.iter() {
-            let (at, is_due) = self.target(scope, slot)?;
-            if is_due && self.slots[at].slot_meta().is_some() {
+        let positions = self.target(scope, slots.first())?.0..=self.target(scope, slots.last())?.0;
+        let found = self.tag_index.search(&self.slots, tag.digest());
+        crate::table::visits::add(found.len());
+        for at in found.into_iter().filter(|at| positions.contains(at)) {
+            let (_, is_due) = self.target(scope, self.slot_at(at))?;
+            if is_due && self.slots[at].slot_meta().is_some_and(|it| it.is_affected_by(tag)) {
                 self.touched.push(at as u16);
                 let mut removals = std::mem::take(&mut self.removals);
                 self.update_slot(at, |table| {

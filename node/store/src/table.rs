@@ -12,6 +12,7 @@ pub(crate) mod prefetch;
 pub(crate) mod reader;
 pub(crate) mod slot_meta;
 pub(crate) mod slot_table;
+pub(crate) mod tag_index;
 pub(crate) mod value_type;
 pub(crate) mod visits;
 pub(crate) mod writer;

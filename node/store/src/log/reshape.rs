@@ -54,6 +54,7 @@ impl Store {
             let empty = SlotTable::new(self.seed);
             let table = parent.update_slot(from, |table| std::mem::replace(table, empty));
             self.update_slot(to, |empty| *empty = table);
+            self.tag_index.adopt(&self.slots, to);
             self.moves.replace_slot(slot, parent.moves.of_slot(slot));
         }
         self.inherit_compression(

@@ -82,10 +82,15 @@ impl Garbage {
         }
         self.free_subtrees(budget);
         while *budget > 0
-            && let Some(slot_meta) = self.slot_metas.pop()
+            && let Some(mut slot_meta) = self.slot_metas.pop()
         {
-            *budget = budget.saturating_sub(1 + slot_meta.leases().len());
             self.bytes -= slot_meta.bytes();
+            if slot_meta.free_item_tags(budget) {
+                *budget = budget.saturating_sub(1 + slot_meta.leases().len());
+            } else {
+                self.bytes += slot_meta.bytes();
+                self.slot_metas.push(slot_meta);
+            }
         }
         self.is_empty()
     }

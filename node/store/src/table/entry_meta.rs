@@ -37,7 +37,15 @@ impl Tag {
     pub const fn hash(self) -> u64 {
         self.0
     }
+
+    pub(crate) const fn digest(self) -> TagDigest {
+        TagDigest(self.0 as u32)
+    }
 }
+
+/// A part of the hash of a tag, for indexes. Equal digests of different tags only cost time.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TagDigest(pub(crate) u32);
 
 /// For each tag, the index of the last log entry that invalidated it.
 pub(crate) type InvalidatedTags = BTreeMap<Tag, u64>;
@@ -138,6 +146,10 @@ impl<'a> EntryMeta<'a> {
     pub(crate) fn tags(self) -> impl Iterator<Item = Tag> {
         let (chunks, _) = self.tags_part().get(8..).unwrap_or_default().as_chunks();
         chunks.iter().map(|bytes| Tag(u64::from_le_bytes(*bytes)))
+    }
+
+    pub(crate) fn digests(self) -> impl Iterator<Item = TagDigest> {
+        self.tags().map(Tag::digest)
     }
 
     pub(crate) fn has_tags(self) -> bool {

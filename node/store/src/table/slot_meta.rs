@@ -1,4 +1,4 @@
-//! Slot metadata that few slots have: load leases and invalidated tags.
+//! Slot metadata that few slots have: load leases, the tags of the items, and invalidated tags.
 //!
 //! A load lease ends by the time of the partition or by any write of its key; it needs no item. An
 //! invalidated tag is kept as long as an item with this tag exists that was written before the invalidation.
@@ -8,10 +8,12 @@
 //! ([`crate::log::unlogged`]).
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use crate::table::bucket::NEVER;
-use crate::table::entry_meta::{EntryMeta, InvalidatedTags, Tag};
+use crate::table::entry_meta::{EntryMeta, InvalidatedTags, Tag, TagDigest};
 use crate::table::item::size_class;
+use crate::table::tag_index::FILTER_BYTES_PER_TAG;
 use crate::{LeaseToken, UnixMillis};
 
 /// Memory limit for the leases of one slot, in bytes: a few thousand leases. All leases of a slot are sent
@@ -32,6 +34,7 @@ const fn tree_bytes(item_bytes: usize) -> usize {
     item_bytes * 3 / 2
 }
 const TAG_BYTES: usize = tree_bytes(size_of::<(Tag, u64)>());
+const ITEM_TAG_BYTES: usize = tree_bytes(size_of::<(TagDigest, u32)>()) + FILTER_BYTES_PER_TAG;
 
 /// Load lease: the right of one client to fill one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,20 +59,13 @@ pub(crate) struct SlotMeta {
     invalidated_tags: InvalidatedTags,
     /// Number of items with tags.
     tagged_count: usize,
-    /// One bit for each tag of an item; the bits of removed items are cleared by the next pass of active
-    /// expiry.
-    tagged_bits: u64,
-    pub(crate) sweep: StaleSweep,
-}
-
-/// State of a pass over all items that removes those with invalidated tags.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct StaleSweep {
-    /// Highest log index of the tags that were invalidated at the start of the pass; 0 if the pass removes no
-    /// stale items.
-    pub(crate) index_max: u64,
-    /// The bits of the tags seen in the pass.
-    pub(crate) bits: u64,
+    /// How often the items have each tag.
+    item_tags: BTreeMap<TagDigest, u32>,
+    /// Tags that were added to `item_tags`, until the [index](super::tag_index) of the store takes them.
+    pub(crate) new_tags: Vec<TagDigest>,
+    /// Highest log index of the tags that were invalidated at the start of the current pass over all items; 0 if the pass
+    /// removes no stale items.
+    pub(crate) swept_index_max: u64,
 }
 
 impl SlotMeta {
@@ -152,6 +148,24 @@ impl SlotMeta {
         tags.iter().filter_map(since).any(|index| index > lease.granted_index)
     }
 
+    /// The distinct tags of the items.
+    pub(crate) fn item_tags(&self) -> impl ExactSizeIterator<Item = TagDigest> {
+        self.item_tags.keys().copied()
+    }
+
+    /// Returns false if [`Self::invalidate_tag`] would change nothing.
+    pub(crate) fn is_affected_by(&self, tag: Tag) -> bool {
+        !self.leases.is_empty() || self.item_tags.contains_key(&tag.digest())
+    }
+
+    /// Frees tags of items that were cleared, until the budget is used up. Returns true if none is left.
+    pub(crate) fn free_item_tags(&mut self, budget: &mut usize) -> bool {
+        while *budget > 0 && self.item_tags.pop_last().is_some() {
+            *budget -= 1;
+        }
+        self.item_tags.is_empty()
+    }
+
     /// Records the invalidation of a tag, for the live leases and for the items that may have the tag.
     pub(crate) fn invalidate_tag(&mut self, tag: Tag, index: u64, stamp: UnixMillis) {
         self.remove_expired_leases(stamp);
@@ -168,7 +182,7 @@ impl SlotMeta {
                 self.retain_leases(|_, _| false);
             }
         }
-        if self.tagged_count > 0 && self.tagged_bits & tag_bit(tag) != 0 {
+        if self.item_tags.contains_key(&tag.digest()) {
             self.invalidated_tags.insert(tag, index);
         }
     }
@@ -180,7 +194,7 @@ impl SlotMeta {
 
     /// Installs the tags from a snapshot, after the leases and the items.
     pub(crate) fn set_tags(&mut self, [recent, invalidated]: [InvalidatedTags; 2]) {
-        self.sweep = StaleSweep::default();
+        self.swept_index_max = 0;
         self.recent_tags = if self.leases.is_empty() { InvalidatedTags::new() } else { recent };
         self.invalidated_tags =
             if self.tagged_count > 0 { invalidated } else { InvalidatedTags::new() };
@@ -195,20 +209,30 @@ impl SlotMeta {
         (self.invalidated_tags.len(), self.tagged_count.clamp(INVALIDATED_MIN, INVALIDATED_MAX))
     }
 
-    /// Counts a new item with tags; `bits` are the bits of its tags.
-    pub(crate) fn add_tagged(&mut self, bits: u64) {
+    /// Counts a new item with these tags.
+    pub(crate) fn add_tagged(&mut self, tags: impl Iterator<Item = TagDigest>) {
         self.tagged_count += 1;
-        self.tagged_bits |= bits;
-        self.sweep.bits |= bits;
+        for tag in tags {
+            *self.item_tags.entry(tag).or_insert_with(|| {
+                self.new_tags.push(tag);
+                0
+            }) += 1;
+        }
     }
 
-    /// Counts the removal of an item with tags.
-    pub(crate) fn subtract_tagged(&mut self) {
+    /// Counts the removal of an item with these tags.
+    pub(crate) fn subtract_tagged(&mut self, tags: impl Iterator<Item = TagDigest>) {
         self.tagged_count -= 1;
+        for tag in tags {
+            match self.item_tags.entry(tag) {
+                Entry::Occupied(count) if *count.get() == 1 => drop(count.remove()),
+                Entry::Occupied(mut count) => *count.get_mut() -= 1,
+                Entry::Vacant(_) => unreachable!("the tags of each item are counted"),
+            }
+        }
         if self.tagged_count == 0 {
-            self.tagged_bits = 0;
             self.invalidated_tags.clear();
-            self.sweep = StaleSweep::default();
+            self.swept_index_max = 0;
         }
     }
 
@@ -217,7 +241,7 @@ impl SlotMeta {
         self.remove_expired_leases(stamp);
         // At least 1, so that a tag with index 0, which only a corrupt snapshot has, is removed too.
         let until = self.invalidated_tags.values().max().map_or(0, |&index| index.max(1));
-        self.sweep = StaleSweep { index_max: until, bits: 0 };
+        self.swept_index_max = until;
     }
 
     /// Drops the recent tags if no lease needs them.
@@ -230,26 +254,17 @@ impl SlotMeta {
 
     fn tags_bytes(&self) -> usize {
         (self.recent_tags.len() + self.invalidated_tags.len()) * TAG_BYTES
+            + self.item_tags.len() * ITEM_TAG_BYTES
     }
 
     /// Ends a pass over all items. It has removed all items that were stale by the tags invalidated before
     /// its start, so these tags are dropped.
     pub(crate) fn end_pass(&mut self) {
-        let StaleSweep { index_max: until, bits } = std::mem::take(&mut self.sweep);
+        let until = std::mem::take(&mut self.swept_index_max);
         if until > 0 {
             self.invalidated_tags.retain(|_, &mut index| index > until);
-            self.tagged_bits = bits;
         }
     }
-}
-
-/// The bits of an item's tags, in a set of 64.
-pub(crate) fn tags_bits(entry_meta: EntryMeta<'_>) -> u64 {
-    entry_meta.tags().fold(0, |bits, tag| bits | tag_bit(tag))
-}
-
-fn tag_bit(tag: Tag) -> u64 {
-    1 << (tag.0 >> 58)
 }
 
 fn lease_bytes(key: &[u8]) -> usize {

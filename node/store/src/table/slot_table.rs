@@ -10,6 +10,8 @@ mod defrag;
 mod expire;
 mod log_switch;
 
+use std::collections::BTreeSet;
+
 pub(crate) use self::log_switch::SwitchPhase;
 use crate::UnixMillis;
 use crate::collection::tree::{Subtree, Tree};
@@ -19,10 +21,10 @@ use crate::operation::pending::PendingBuckets;
 use crate::reclaim::garbage::Garbage;
 use crate::table::bucket::{Bucket, NEVER};
 use crate::table::changes::Changes;
-use crate::table::entry_meta::Tag;
+use crate::table::entry_meta::{Tag, TagDigest};
 use crate::table::item::{Item, prefetch};
 use crate::table::key_hash::{HashRange, KeyHash, bucket_index, bucket_range, previous_power};
-use crate::table::slot_meta::{LoadLease, SlotMeta, tags_bits};
+use crate::table::slot_meta::{LoadLease, SlotMeta};
 
 /// Average number of items per bucket, in a slot with more than one bucket. Larger buckets cost more to
 /// search, smaller ones need more memory.
@@ -48,7 +50,7 @@ pub struct Usage {
     pub expires_count: usize,
     /// Number of negative entries; they are not counted as keys.
     pub negatives_count: usize,
-    /// Memory of the items, leases and invalidated tags with their tables, by the size classes of the
+    /// Memory of the items, leases and tags with their tables, by the size classes of the
     /// allocator.
     pub bytes: usize,
     /// Memory of pending writes to databases. Not part of `bytes`.
@@ -291,9 +293,6 @@ impl SlotTable {
         stamp: UnixMillis,
         removals: &mut Removals,
     ) {
-        if self.slot_meta.is_none() {
-            return;
-        }
         let (tags_count, tags_max) = self.update_slot_meta(|slot_meta| {
             slot_meta.invalidate_tag(tag, index, stamp);
             slot_meta.invalidated_count()
@@ -324,6 +323,11 @@ impl SlotTable {
             self.slot_meta = Some(slot_meta);
         }
         result
+    }
+
+    /// The tags that were added to the slot since the last call.
+    pub(crate) fn take_new_tags(&mut self) -> Vec<TagDigest> {
+        self.slot_meta.as_mut().map(|it| std::mem::take(&mut it.new_tags)).unwrap_or_default()
     }
 
     pub(crate) fn pending(&self) -> Option<&PendingBuckets> {
@@ -383,22 +387,36 @@ impl SlotTable {
         }
         let bucket = &mut self.buckets[at.bucket];
         let item = bucket.item_mut(at.index);
-        let had_tags = item.meta().has_tags();
+        let tags_before = item.meta().has_tags().then(|| Vec::from_iter(item.meta().digests()));
         self.usage.subtract(item);
         let result = change(item);
         self.usage.add(item);
-        let bits = item.meta().has_tags().then(|| tags_bits(item.meta()));
+        let may_be_retagged = tags_before.is_some() || item.meta().has_tags();
         if let Some(deadline) = item.first_deadline() {
             bucket.deadline_min = bucket.deadline_min.min(deadline.millis());
             self.deadline_min = self.deadline_min.min(deadline.millis());
         }
-        if had_tags {
-            self.update_slot_meta(SlotMeta::subtract_tagged);
-        }
-        if let Some(bits) = bits {
-            self.update_slot_meta(|slot_meta| slot_meta.add_tagged(bits));
+        if may_be_retagged {
+            self.count_changed_tags(at, tags_before.unwrap_or_default());
         }
         result
+    }
+
+    #[inline(never)]
+    fn count_changed_tags(&mut self, at: EntryRef, before: Vec<TagDigest>) {
+        let after = self.item(at).meta().digests();
+        if after.eq(before.iter().copied()) {
+            return;
+        }
+        let after = Vec::from_iter(self.item(at).meta().digests());
+        self.update_slot_meta(|slot_meta| {
+            if !after.is_empty() {
+                slot_meta.add_tagged(after.into_iter());
+            }
+            if !before.is_empty() {
+                slot_meta.subtract_tagged(before.into_iter());
+            }
+        });
     }
 
     /// Adds an item. Its key must not exist yet.
@@ -409,8 +427,7 @@ impl SlotTable {
         self.record_change(hash);
         self.usage.add(&item);
         if item.meta().has_tags() {
-            let bits = tags_bits(item.meta());
-            self.update_slot_meta(|slot_meta| slot_meta.add_tagged(bits));
+            self.update_slot_meta(|slot_meta| slot_meta.add_tagged(item.meta().digests()));
         }
         if let Some(deadline) = item.first_deadline() {
             self.deadline_min = self.deadline_min.min(deadline.millis());
@@ -582,6 +599,9 @@ impl SlotTable {
         usage.bytes += self.buckets.iter().map(Bucket::vector_bytes).sum::<usize>();
         usage.bytes += self.slot_meta.as_ref().map_or(0, |slot_meta| slot_meta.recount_bytes());
         let items = self.buckets.iter().flat_map(Bucket::items);
+        let tags = BTreeSet::from_iter(items.clone().flat_map(|item| item.meta().digests()));
+        let counted_tags = self.slot_meta.iter().flat_map(|slot_meta| slot_meta.item_tags());
+        assert!(counted_tags.eq(tags), "tags of the entries");
         let tagged_count = items.filter(|item| item.meta().has_tags()).count();
         let counted = self.slot_meta.as_ref().map_or(0, |slot_meta| slot_meta.tagged_count());
         assert_eq!(counted, tagged_count, "count of entries with tags");
@@ -611,7 +631,7 @@ impl SlotTable {
     fn subtract_usage(&mut self, item: &Item) {
         self.usage.subtract(item);
         if item.meta().has_tags() {
-            self.update_slot_meta(SlotMeta::subtract_tagged);
+            self.update_slot_meta(|slot_meta| slot_meta.subtract_tagged(item.meta().digests()));
         }
     }
 

@@ -28,5 +28,6 @@ mod scans;
 mod snapshots;
 mod sort;
 mod sweeps;
+mod tags;
 mod time;
 mod trimming;

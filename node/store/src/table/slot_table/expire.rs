@@ -5,7 +5,7 @@ use crate::UnixMillis;
 use crate::observe::removals::{Removal, RemovalCause, Removals};
 use crate::table::bucket::NEVER;
 use crate::table::key_hash::KeyHash;
-use crate::table::slot_meta::{SlotMeta, tags_bits};
+use crate::table::slot_meta::SlotMeta;
 
 /// Cost of the removal of an expired field, relative to the examination of an item.
 const FIELD_COST: usize = 16;
@@ -73,7 +73,7 @@ impl SlotTable {
 
     /// Returns true if the current pass removes items that are stale by invalidated tags.
     fn is_removing_stale(&self) -> bool {
-        self.slot_meta.as_ref().is_some_and(|slot_meta| slot_meta.sweep.index_max > 0)
+        self.slot_meta.as_ref().is_some_and(|slot_meta| slot_meta.swept_index_max > 0)
     }
 
     /// Removes expired fields from the hashes of a bucket: as many as the budget allows, and at least one from each.
@@ -105,7 +105,7 @@ impl SlotTable {
         // Taken out because the closure reads it while `self` is borrowed; the removed items are discounted
         // after it is back.
         let slot_meta = self.slot_meta.take();
-        let (mut bits, mut has_stale, mut deadline_min) = (0, false, NEVER);
+        let (mut has_stale, mut deadline_min) = (false, NEVER);
         let removed = self.extract_from_bucket(at, |item| {
             if item.never_expires() {
                 return true;
@@ -117,7 +117,6 @@ impl SlotTable {
             if is_stale || item.is_expired(stamp) {
                 return false;
             }
-            bits |= tags_bits(entry_meta);
             deadline_min =
                 item.first_deadline().map_or(deadline_min, |it| it.millis().min(deadline_min));
             true
@@ -140,9 +139,6 @@ impl SlotTable {
             };
             removals.add(KeyHash::new(item.key(), self.seed), removal);
             self.discard_item(item);
-        }
-        if let Some(slot_meta) = &mut self.slot_meta {
-            slot_meta.sweep.bits |= bits;
         }
     }
 
