@@ -5,10 +5,11 @@
 
 mod estimate;
 mod format;
+mod kernels;
 
 use self::estimate::{estimate, register_of};
 use self::format::{DENSE_BYTES, Encoding, HyperLogLog, Registers, raise_dense};
-use crate::table::item::ValueKind;
+use crate::table::item::{Item, ValueKind};
 use crate::table::reader::Reader;
 use crate::table::writer::{KeySlot, NewEntry, Outcome, Writer};
 use crate::types::bitmap::SOURCES_BYTES_MAX;
@@ -49,6 +50,11 @@ impl Union {
         }
         Ok(())
     }
+
+    /// The value that replaces `before`.
+    fn encode(&self, before: Option<&[u8]>) -> Result<Vec<u8>, OpError> {
+        Ok(self.registers.encode(parse_or_empty(before)?, self.encoding))
+    }
 }
 
 fn parse_or_empty(value: Option<&[u8]>) -> Result<HyperLogLog<'_>, OpError> {
@@ -86,9 +92,7 @@ impl Writer<'_> {
             union.add(self.string_value(key_slot)?.as_deref())?;
         }
         let target = self.find_key(to);
-        let value = union
-            .registers
-            .encode(parse_or_empty(self.string_value(target)?.as_deref())?, union.encoding);
+        let value = union.encode(self.string_value(target)?.as_deref())?;
         self.put_hyperloglog(target, &value).map(|()| Reply::Ok)
     }
 
@@ -107,6 +111,22 @@ impl Writer<'_> {
 }
 
 impl<'s> Reader<'s> {
+    /// The value that `PFMERGE` would write. Not a use of the keys.
+    pub(crate) fn merged_hyperloglog(
+        &self,
+        to: &[u8],
+        sources: &[&[u8]],
+    ) -> Result<Vec<u8>, OpError> {
+        let before = self.find_string(to)?.map(Item::value);
+        let mut union = Union::new();
+        union.add(before.as_deref())?;
+        for key in sources {
+            union.add(self.find_string(key)?.map(Item::value).as_deref())?;
+        }
+        let value = union.encode(before.as_deref())?;
+        if value.len() > self.value_bytes_max { Err(OpError::TooLong) } else { Ok(value) }
+    }
+
     pub(crate) fn count_distinct(&self, keys: &[&[u8]]) -> Reply<'s> {
         if let [key] = keys {
             return self.with_string(key, |value| {
@@ -121,7 +141,7 @@ impl<'s> Reader<'s> {
                 return error;
             }
         }
-        Reply::Int(estimate(&union.registers))
+        Reply::Int(estimate(&union.registers.histogram()))
     }
 }
 
@@ -130,7 +150,5 @@ fn count_one(value: &[u8]) -> Result<i64, OpError> {
     if let Some(count) = hyperloglog.cached_count() {
         return Ok(count);
     }
-    let mut registers = Registers::new();
-    registers.merge(hyperloglog)?;
-    Ok(estimate(&registers))
+    Ok(estimate(&hyperloglog.histogram()?))
 }

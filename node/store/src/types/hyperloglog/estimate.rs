@@ -1,6 +1,6 @@
 //! The hash of an element, and the estimate of the number of elements. Both must equal those of Redis.
 
-use super::format::{INDEX_BITS, REGISTERS_COUNT, Register, Registers};
+use super::format::{Histogram, INDEX_BITS, REGISTERS_COUNT, Register};
 
 /// Seed of the hash in Redis.
 const SEED: u64 = 0xadc8_3b19;
@@ -32,10 +32,10 @@ fn murmur_hash_64a(bytes: &[u8]) -> u64 {
 }
 
 /// Otmar Ertl, "New cardinality estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284), algorithm 6.
-pub(super) fn estimate(registers: &Registers) -> i64 {
+pub(super) fn estimate(histogram: &Histogram) -> i64 {
     const M: f64 = REGISTERS_COUNT as f64;
     const ALPHA: f64 = std::f64::consts::LOG2_E / 2.0;
-    let counts = registers.histogram().map(f64::from);
+    let counts = histogram.map(f64::from);
     let saturated = M * tau(1.0 - counts[RANK_BITS + 1] / M);
     let sum = counts[1..=RANK_BITS].iter().rfold(saturated, |sum, count| (sum + count) / 2.0);
     (ALPHA * M * M / (sum + M * sigma(counts[0] / M))).round() as i64

@@ -13,7 +13,13 @@
 //! Redis edits runs in place, which reads the value once for each element. Here a write decodes and encodes it once.
 //! So the runs can differ from those of Redis, and a value can become dense a few elements later.
 
+use std::ops::Range;
+
+use fearless_simd::Level;
+
+use super::kernels;
 use crate::OpError;
+use crate::types::bitmap::kernels::run_length;
 
 pub(super) const INDEX_BITS: usize = 14;
 pub(super) const REGISTERS_COUNT: usize = 1 << INDEX_BITS;
@@ -83,6 +89,42 @@ impl<'a> HyperLogLog<'a> {
     pub(super) fn dense_rank(self, index: usize) -> u8 {
         unpack(self.body.as_chunks().0[index / 4])[index % 4]
     }
+
+    /// The number of registers with each rank.
+    pub(super) fn histogram(self) -> Result<Histogram, OpError> {
+        if self.encoding() == Encoding::Dense {
+            let mut registers = Registers::new();
+            return registers.merge(self).map(|()| registers.histogram());
+        }
+        let mut counts = [0; 64];
+        for_each_run(self.body, |run, rank| counts[usize::from(rank)] += run.len() as u32)?;
+        Ok(counts)
+    }
+}
+
+/// The number of registers with each rank.
+pub(super) type Histogram = [u32; 64];
+
+/// Visits the registers and the rank of each sparse run. Returns an error unless they cover exactly all registers.
+fn for_each_run(runs: &[u8], mut visit: impl FnMut(Range<usize>, u8)) -> Result<(), OpError> {
+    let (mut bytes, mut start) = (runs.iter(), 0);
+    while let Some(&first) = bytes.next() {
+        let (last, rank) = match first {
+            ..LONG_ZEROS => (usize::from(first), 0),
+            LONG_ZEROS..RANK_RUN => {
+                let &second = bytes.next().ok_or(OpError::CorruptHyperLogLog)?;
+                (usize::from(u16::from_be_bytes([first - LONG_ZEROS, second])), 0)
+            }
+            RANK_RUN.. => (usize::from(first & 3), ((first - RANK_RUN) >> 2) + 1),
+        };
+        let end = start + last + 1;
+        if end > REGISTERS_COUNT {
+            return Err(OpError::CorruptHyperLogLog);
+        }
+        visit(start..end, rank);
+        start = end;
+    }
+    if start == REGISTERS_COUNT { Ok(()) } else { Err(OpError::CorruptHyperLogLog) }
 }
 
 /// Raises registers of a dense value to at least these ranks.
@@ -125,65 +167,42 @@ impl Registers {
 
     /// Raises each register to that of the source. After an error, the registers are undefined.
     pub(super) fn merge(&mut self, source: HyperLogLog<'_>) -> Result<(), OpError> {
-        if source.encoding() == Encoding::Sparse {
-            return self.merge_sparse(source.body).ok_or(OpError::CorruptHyperLogLog);
+        if source.encoding() == Encoding::Dense {
+            kernels::merge_packed(Level::new(), &mut self.0, source.body);
+            return Ok(());
         }
-        for (ranks, &group) in
-            self.0.as_chunks_mut::<4>().0.iter_mut().zip(source.body.as_chunks().0)
-        {
-            ranks.iter_mut().zip(unpack(group)).for_each(|(rank, other)| *rank = other.max(*rank));
-        }
-        Ok(())
-    }
-
-    /// `None` unless the runs cover exactly all registers.
-    fn merge_sparse(&mut self, runs: &[u8]) -> Option<()> {
-        let (mut bytes, mut rest) = (runs.iter(), &mut self.0[..]);
-        while let Some(&first) = bytes.next() {
-            let (last, rank) = match first {
-                ..LONG_ZEROS => (usize::from(first), 0),
-                LONG_ZEROS..RANK_RUN => {
-                    (usize::from(u16::from_be_bytes([first - LONG_ZEROS, *bytes.next()?])), 0)
-                }
-                RANK_RUN.. => (usize::from(first & 3), ((first - RANK_RUN) >> 2) + 1),
-            };
-            let run = rest.split_off_mut(..=last)?;
+        for_each_run(source.body, |run, rank| {
             if rank > 0 {
-                run.iter_mut().for_each(|register| *register = rank.max(*register));
+                self.0[run].iter_mut().for_each(|register| *register = rank.max(*register));
             }
-        }
-        rest.is_empty().then_some(())
+        })
     }
 
-    /// The number of registers with each rank.
-    pub(super) fn histogram(&self) -> [u32; 64] {
-        // Neighbours use different counters, so that an increment need not wait for the previous one.
-        let mut lanes = [[0; 64]; 4];
-        for ranks in self.0.as_chunks::<4>().0 {
-            lanes.iter_mut().zip(ranks).for_each(|(lane, &rank)| lane[usize::from(rank % 64)] += 1);
-        }
-        std::array::from_fn(|rank| lanes.iter().map(|lane| lane[rank]).sum())
+    pub(super) fn histogram(&self) -> Histogram {
+        kernels::histogram(Level::new(), &self.0)
     }
 
     /// The value that replaces `before`. It is dense if the registers do not fit into the requested encoding.
     pub(super) fn encode(&self, before: HyperLogLog<'_>, encoding: Encoding) -> Vec<u8> {
-        let mut value = Vec::with_capacity(SPARSE_BYTES_MAX + 2);
+        let is_dense = encoding.max(before.encoding()) == Encoding::Dense;
+        let mut value =
+            Vec::with_capacity(if is_dense { DENSE_BYTES } else { SPARSE_BYTES_MAX + 2 });
         value.extend_from_slice(before.header);
         value[HEADER_BYTES - 1] |= OUTDATED;
-        if encoding.max(before.encoding()) == Encoding::Dense || !self.append_runs(&mut value) {
-            value.truncate(HEADER_BYTES);
+        if is_dense || !self.append_runs(&mut value) {
+            value.resize(DENSE_BYTES, 0);
             value[ENCODING_AT] = 0;
-            value.extend(self.0.as_chunks().0.iter().flat_map(|&ranks| pack(ranks)));
+            kernels::pack_all(Level::new(), &self.0, &mut value[HEADER_BYTES..]);
         }
         value
     }
 
     /// Returns false if the registers do not fit into a sparse value.
     fn append_runs(&self, value: &mut Vec<u8>) -> bool {
-        let mut rest = &self.0[..];
+        let (level, mut rest) = (Level::new(), &self.0[..]);
         while let Some(&rank) = rest.first() {
             let length = match rank {
-                0 => leading_zeros_count(rest),
+                0 => run_length(level, rest, 0),
                 _ => rest.iter().take(RANK_RUN_MAX).take_while(|&&it| it == rank).count(),
             };
             let [high, low] = (length as u16 - 1).to_be_bytes();
@@ -202,18 +221,29 @@ impl Registers {
     }
 }
 
-fn leading_zeros_count(bytes: &[u8]) -> usize {
-    let words = bytes.as_chunks::<16>().0.iter();
-    let skipped = 16 * words.take_while(|&&word| word == [0; 16]).count();
-    skipped + bytes[skipped..].iter().take_while(|&&byte| byte == 0).count()
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
 
     use super::*;
+    use crate::types::bitmap::kernels::supported_levels;
+
+    fn counted(ranks: &[u8]) -> Histogram {
+        let mut counts = [0; 64];
+        ranks.iter().for_each(|&rank| counts[usize::from(rank)] += 1);
+        counts
+    }
+
+    fn packed(ranks: &[u8]) -> Vec<u8> {
+        ranks.as_chunks().0.iter().flat_map(|&ranks| pack(ranks)).collect()
+    }
+
+    /// Repeats a pattern, so that some cases have one rank in all registers.
+    fn ranks() -> impl Strategy<Value = Vec<u8>> {
+        prop_oneof![vec(0..64_u8, 1..3), vec(3..20_u8, 1..300), vec(0..64_u8, 1..300)]
+            .prop_map(|pattern| pattern.into_iter().cycle().take(REGISTERS_COUNT).collect())
+    }
 
     fn decode(value: &[u8]) -> Result<Registers, OpError> {
         let mut registers = Registers::new();
@@ -239,13 +269,37 @@ mod tests {
             prop_assert!(shortest == dense || shortest.len() <= SPARSE_BYTES_MAX);
             for value in [dense, shortest] {
                 prop_assert!(decode(&value).unwrap().0 == registers.0);
+                let histogram = HyperLogLog::parse(&value).unwrap().histogram();
+                prop_assert_eq!(histogram, Ok(counted(&registers.0)));
+            }
+        }
+
+        #[test]
+        fn all_instruction_sets_pack_merge_and_count_like_scalar_code(
+            ranks in ranks(),
+            others in ranks(),
+        ) {
+            let highest = Vec::from_iter(ranks.iter().zip(&others).map(|(&a, &b)| a.max(b)));
+            for level in supported_levels() {
+                let mut body = vec![0xff; DENSE_BYTES - HEADER_BYTES];
+                kernels::pack_all(level, &ranks, &mut body);
+                prop_assert!(body == packed(&ranks), "{level:?}");
+                let mut merged = others.clone();
+                kernels::merge_packed(level, &mut merged, &body);
+                prop_assert!(merged == highest, "{level:?}");
+                prop_assert_eq!(kernels::histogram(level, &ranks), counted(&ranks), "{:?}", level);
             }
         }
     }
 
     #[test]
     fn runs_must_cover_exactly_all_registers() {
-        let with_runs = |runs| decode(&[&HyperLogLog::EMPTY.header[..], runs].concat()).map(drop);
+        let with_runs = |runs| {
+            let value = [&HyperLogLog::EMPTY.header[..], runs].concat();
+            let result = decode(&value).map(drop);
+            assert_eq!(HyperLogLog::parse(&value).unwrap().histogram().map(drop), result);
+            result
+        };
         assert_eq!(with_runs(&b"\x7f\xfe\xfc"[..]), Ok(()));
         for runs in [&b""[..], b"\x7f", b"\x7f\xfe", b"\x7f\xfe\x81", b"\x7f\xff\x00"] {
             assert_eq!(with_runs(runs), Err(OpError::CorruptHyperLogLog), "{runs:?}");
