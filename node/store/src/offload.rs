@@ -1,5 +1,6 @@
 //! Work that must not hold the lock of a store for long: it runs on copies of keys, or in slices.
 
+pub(crate) mod combined;
 mod copied_keys;
 pub(crate) mod derived;
 pub(crate) mod detached;

@@ -44,7 +44,7 @@ use std::collections::VecDeque;
 
 use scatterhoard_ring::Slot;
 
-pub(crate) use self::items::{decode_item, encode_item};
+pub(crate) use self::items::{decode_item, encode_item, encode_string_head};
 use self::trees::{ReceivedTrees, SentTrees, large_tree};
 use crate::collection::tree::Tree;
 use crate::compression::schedule::Schedule;

@@ -6,6 +6,7 @@
 use scatterhoard_ring::Slot;
 
 use crate::store::EntryScope;
+use crate::table::reader::Tables;
 use crate::{CorruptEntry, EntryVersion, LogEntry, Reply, Store, UnixMillis, Write};
 
 impl Store {
@@ -51,16 +52,19 @@ impl Store {
     }
 
     /// As [`Self::write_unlogged`], for a write with keys in any slots of the store. `slots` has one for each key, which
-    /// becomes one step.
+    /// becomes one step. A write that [combines strings](Write::combines_strings) has only a step for its destination.
     ///
     /// # Errors
-    /// As [`Self::apply`], or the write has no [division](Write::division).
+    /// As [`Self::apply`], or it is another write and has no [division](Write::division).
     pub fn write_unlogged_across_slots(
         &mut self,
         slots: &[Slot],
         write: &Write<'_>,
         now: UnixMillis,
     ) -> Result<Reply<'static>, CorruptEntry> {
+        if write.combines_strings() {
+            return self.combine_unlogged(slots, write, now);
+        }
         let parts = write.division().ok_or(CorruptEntry("a step with several slots"))?.slices(1);
         // Only the tables: for a few keys, the search for their items costs what it saves.
         slots.iter().filter_map(|&it| self.slot_index(it)).for_each(|at| self.slots[at].prefetch());
@@ -72,6 +76,25 @@ impl Store {
             };
         }
         Ok(whole)
+    }
+
+    fn combine_unlogged(
+        &mut self,
+        slots: &[Slot],
+        write: &Write<'_>,
+        now: UnixMillis,
+    ) -> Result<Reply<'static>, CorruptEntry> {
+        if slots.iter().any(|&slot| !self.range.contains(slot)) {
+            return Err(CorruptEntry("a key of another partition"));
+        }
+        // The time of the store advances, so that a source which has expired stays so.
+        let stamp = self.unlogged_scope(now, EntryVersion::V1).stamp;
+        let combined = self.reader(Tables::Store(self), stamp).combine_strings(write);
+        let combined = combined.expect("the write combines strings");
+        if let Some(step @ Write::Replace { key, .. }) = combined.step() {
+            self.write_unlogged(Slot::for_key(key), &step, now)?;
+        }
+        Ok(combined.reply)
     }
 
     fn unlogged_scope(&mut self, now: UnixMillis, version: EntryVersion) -> EntryScope {

@@ -10,7 +10,7 @@ use super::CorruptSnapshot;
 use crate::UnixMillis;
 use crate::collection::plain::{decode_value, encode_value};
 use crate::collection::tree::Tree;
-use crate::log::codec::{FieldReader, put_bytes};
+use crate::log::codec::{FieldReader, put_bytes, put_count};
 use crate::table::access::Access;
 use crate::table::entry_meta::EntryMeta;
 use crate::table::item::{Item, ItemParts, ItemValue, ValueKind};
@@ -49,6 +49,17 @@ pub(crate) fn encode_item(out: &mut Vec<u8>, parts: ItemParts<'_>) {
         }
         None => put_bytes(out, &parts.value.expand()),
     }
+}
+
+/// The encoding of a string up to its value, which the caller must append. The value in `parts` is empty.
+pub(crate) fn encode_string_head(parts: ItemParts<'_>, value_len: usize) -> Vec<u8> {
+    /// Room for the fields of an item without tags.
+    const HEAD_BYTES: usize = 32;
+    let mut out = Vec::with_capacity(HEAD_BYTES + value_len);
+    encode_item(&mut out, parts);
+    assert_eq!(out.pop(), Some(0), "the length of the empty value is last");
+    put_count(&mut out, value_len);
+    out
 }
 
 /// Decodes an item. It gets `new_key`, if there is one.

@@ -3,6 +3,7 @@
 mod adaptive;
 mod changed_keys;
 mod collections;
+mod combined;
 mod commands;
 mod compact;
 mod compression;
