@@ -251,7 +251,7 @@ impl Draft {
         write.may_be_long() && self.overlay.is_long(&self.store.lock(), write)
     }
 
-    /// Returns true if a write has sources that take long to copy to the overlay, to their target, and to the entry.
+    /// Returns true if a write has sources that take long to copy to their target and to the entry.
     pub(crate) fn copies_long_strings(&self, write: &Write<'_>) -> bool {
         let length = |key| match self.overlay.read(&self.store.lock(), &Read::Length { key }) {
             Reply::Int(length) => length as usize,
@@ -276,6 +276,9 @@ impl Draft {
         write: &Write<'_>,
         copied_bytes_max: usize,
     ) -> Result<Reply<'static>, NotLogged> {
+        if write.combines_strings() && slot_of_write(write).is_err() {
+            return self.add_combined(write, copied_bytes_max);
+        }
         let index = self.steps_count;
         let reply = self.execute(write, copied_bytes_max).ok_or(NotLogged::TooLarge)?;
         match slot_of_write(write) {
@@ -295,6 +298,21 @@ impl Draft {
             }
         }
         Ok(reply)
+    }
+
+    /// Adds only the result of a write that combines strings of several slots, so that its sources are not copied.
+    fn add_combined(
+        &mut self,
+        write: &Write<'_>,
+        copied_bytes_max: usize,
+    ) -> Result<Reply<'static>, NotLogged> {
+        let combined = self.overlay.combine_strings(&self.store.lock(), write);
+        let combined = combined.expect("the write combines strings");
+        self.weight += KEY_WEIGHT + combined.work_bytes / BYTES_PER_WEIGHT;
+        if let Some(step) = combined.step() {
+            self.add(&step, copied_bytes_max)?;
+        }
+        Ok(combined.reply)
     }
 
     /// Logs a write to several slots, which the overlay has executed as the step with this index.

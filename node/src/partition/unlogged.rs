@@ -18,7 +18,7 @@ use super::eviction::{self, decision::Writes};
 use super::{Partition, WriteError};
 use crate::peer::forward::Fence;
 
-/// Maximum estimated cost of a write to collections that is executed at once.
+/// Maximum estimated cost of a write to collections, or one that combines strings, that is executed at once.
 const WORK_BYTES_MAX: usize = 64 << 10;
 
 /// The excess at which a writer evicts in other partitions. Its own comes first, and a large excess is left to the proposers.
@@ -58,6 +58,7 @@ impl Partition {
         let mut store = self.store.lock();
         // The proposer limits the work between two turns of the event loop.
         let is_long = write.has_many_arguments()
+            || write.combines_strings() && store.values_bytes(write) > WORK_BYTES_MAX
             || write.needs_estimate() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
         // The proposer holds the clock while it depends on the state.
         if self.clock.is_held() || is_long || !self.may_skip_log(&store) {

@@ -211,8 +211,10 @@ impl Run {
         admitted: &Admitted<'_, '_>,
         bytes: usize,
     ) -> Option<Joined> {
+        // The weight assumes the worst case. For combined strings, the partition checks their actual size.
+        let may_be_long = || weight(admitted.write()) > 0 && !admitted.write().combines_strings();
         // It must not overtake a queued write, or a read that may have to be repeated.
-        if self.work.is_some() || self.lease.is_some() || weight(admitted.write()) > 0 {
+        if self.work.is_some() || self.lease.is_some() || may_be_long() {
             return None;
         }
         let fence = round.context.peer.as_ref().map(|peer| &peer.fence);
@@ -222,7 +224,8 @@ impl Run {
         Some(Joined::Answered(round.put_reply(&reply)))
     }
 
-    /// The same for a short write to several slots whose keys do not depend on each other, such as `DEL`.
+    /// The same for a short write to several slots whose keys do not depend on each other, such as `DEL`, or that
+    /// combines strings.
     #[inline(never)]
     fn write_divided_now(
         &mut self,
@@ -231,7 +234,9 @@ impl Run {
         write: &Write<'_>,
     ) -> Option<Joined> {
         self.partition.group.sole_after()?;
-        write.division().filter(|_| !write.has_many_keys())?;
+        if write.has_many_keys() || write.division().is_none() && !write.combines_strings() {
+            return None;
+        }
         let bytes = args.iter().map(<[u8]>::len).sum();
         if bytes > JOINED_WRITE_BYTES_MAX || !self.check_leader(round) {
             return None;
