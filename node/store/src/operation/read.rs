@@ -139,9 +139,9 @@ impl<'s> Reader<'s> {
             Read::Lcs { keys, form } => self.lcs(*keys, *form, self.value_bytes_max),
             Read::GetBit { key, offset } => self.get_bit(key, *offset, self.value_bytes_max),
             Read::GetFields { key, fields } => self.get_fields(key, fields, self.value_bytes_max),
-            Read::CountBits { key, range } => self.with_string(key, |it| bitmap::count(it, *range)),
+            Read::CountBits { key, range } => self.with_view(key, |it| bitmap::count(it, *range)),
             Read::FindBit { key, bit, range } => {
-                self.with_string(key, |it| bitmap::position(it, *bit, *range))
+                self.with_view(key, |it| bitmap::position(it, *bit, *range))
             }
             Read::CountDistinct { keys } => self.count_distinct(keys),
             Read::Exists { keys } => self.count_existing(keys),

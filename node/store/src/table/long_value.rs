@@ -198,6 +198,12 @@ impl<'a> View<'a> {
         }
     }
 
+    /// 0 after the end of the value.
+    #[inline]
+    pub(crate) fn byte(self, offset: usize) -> u8 {
+        u8::from_ne_bytes(self.array(offset))
+    }
+
     /// The bytes from this offset on. Those after the end of the value are 0.
     #[inline]
     pub(crate) fn array<const BYTES: usize>(self, offset: usize) -> [u8; BYTES] {

@@ -13,6 +13,7 @@ use fearless_simd::Level;
 use self::kernels::{ones_count, run_length};
 use crate::Reply;
 use crate::log::write_codec::logged;
+use crate::table::long_value::View;
 
 /// Maximum total length of the sources of a `BITOP`, unless one value may be longer. A short request can name
 /// a large value many times, and is applied without interruption.
@@ -66,7 +67,7 @@ impl BitRange {
     pub const ALL: Self = Self { first: 0, last: None, unit: BitUnit::Byte };
 
     /// The bits of the range that are in the value. `None` if there are none.
-    fn clip(self, value: &[u8]) -> Option<Range<usize>> {
+    fn clip(self, value: View<'_>) -> Option<Range<usize>> {
         let unit_bits = match self.unit {
             BitUnit::Byte => 8,
             BitUnit::Bit => 1,
@@ -79,40 +80,45 @@ impl BitRange {
     }
 }
 
-/// Bits after the end of the value are not set.
-pub(crate) fn is_set(value: &[u8], bit: usize) -> bool {
-    value.get(bit / 8).is_some_and(|byte| byte & (0x80 >> (bit % 8)) != 0)
-}
-
 /// The bytes that contain a range which is not empty, and the bits of the first and of the last one that are outside it.
-fn bytes_of<'v>(value: &'v [u8], bits: &Range<usize>) -> (&'v [u8], u8, u8) {
+fn bytes_of(bits: &Range<usize>) -> (Range<usize>, u8, u8) {
     let last = bits.end - 1;
-    (&value[bits.start / 8..=last / 8], !(0xff >> (bits.start % 8)), 0x7f >> (last % 8))
+    (bits.start / 8..last / 8 + 1, !(0xff >> (bits.start % 8)), 0x7f >> (last % 8))
 }
 
 /// `BITCOUNT`.
-pub(crate) fn count(value: Option<&[u8]>, range: BitRange) -> Reply<'static> {
-    let value = value.unwrap_or_default();
+pub(crate) fn count(value: Option<View<'_>>, range: BitRange) -> Reply<'static> {
+    let value = value.unwrap_or(View::Whole(b""));
     let is_reversed = range.first < 0 && range.last.is_some_and(|last| last < range.first);
     let Some(bits) = range.clip(value).filter(|_| !is_reversed) else { return Reply::Int(0) };
-    let (bytes, before, after) = bytes_of(value, &bits);
-    let outside = (bytes[0] & before).count_ones() + (bytes[bytes.len() - 1] & after).count_ones();
-    Reply::Int(ones_count(Level::new(), bytes) as i64 - i64::from(outside))
+    let (bytes, before, after) = bytes_of(&bits);
+    let outside = (value.byte(bytes.start) & before).count_ones()
+        + (value.byte(bytes.end - 1) & after).count_ones();
+    let ones: u64 = value.pieces(bytes).map(|piece| ones_count(Level::new(), piece)).sum();
+    Reply::Int(ones as i64 - i64::from(outside))
 }
 
 /// `BITPOS`.
-pub(crate) fn position(value: Option<&[u8]>, bit: bool, range: BitRange) -> Reply<'static> {
+pub(crate) fn position(value: Option<View<'_>>, bit: bool, range: BitRange) -> Reply<'static> {
     let Some(value) = value else { return Reply::Int(if bit { -1 } else { 0 }) };
     let Some(bits) = range.clip(value) else { return Reply::Int(-1) };
-    let (bytes, before, _) = bytes_of(value, &bits);
+    let (bytes, before, _) = bytes_of(&bits);
     let without_bit = if bit { 0 } else { 0xff };
-    let (mut at, mut matches) = (0, (bytes[0] ^ without_bit) & !before);
+    let mut at = bytes.start;
+    let mut matches = (value.byte(at) ^ without_bit) & !before;
     if matches == 0 {
-        at = 1 + run_length(Level::new(), &bytes[1..], without_bit);
+        at += 1;
+        for piece in value.pieces(at..bytes.end) {
+            let length = run_length(Level::new(), piece, without_bit);
+            at += length;
+            if length < piece.len() {
+                break;
+            }
+        }
         // The bits after the end of the value are not set.
-        matches = bytes.get(at).unwrap_or(&0) ^ without_bit;
+        matches = value.byte(at) ^ without_bit;
     }
-    let found = (bits.start / 8 + at) * 8 + matches.leading_zeros() as usize;
+    let found = at * 8 + matches.leading_zeros() as usize;
     let end = bits.end + usize::from(range.last.is_none());
     Reply::Int(if found < end { found as i64 } else { -1 })
 }

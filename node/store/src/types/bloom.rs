@@ -129,7 +129,7 @@ impl<'a> BloomFilter<'a> {
 
     /// Returns true if the item may have been added. There are no false negatives.
     fn contains(self, hash: ItemHash) -> bool {
-        let is_set = |(offset, mask)| self.value.array::<1>(offset)[0] & mask != 0;
+        let is_set = |(offset, mask)| self.value.byte(offset) & mask != 0;
         self.layers().any(|layer| layer.bits_of(hash).all(is_set))
     }
 
@@ -328,8 +328,7 @@ impl Writer<'_> {
             let items_offset = last.offset - LAYER_HEADER_BYTES + size_of::<u64>();
             stored.write_bytes(items_offset, &(last.items + 1).to_le_bytes());
             for (offset, mask) in last.bits_of(hash) {
-                let [byte] = stored.view().array(offset);
-                stored.write_bytes(offset, &[byte | mask]);
+                stored.write_bytes(offset, &[stored.view().byte(offset) | mask]);
             }
         });
         Ok(true)

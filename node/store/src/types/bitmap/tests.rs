@@ -13,6 +13,10 @@ use super::*;
 const LENGTH_MAX: usize = 600;
 const VECTOR_BYTES: usize = 64;
 
+fn is_set(value: &[u8], bit: usize) -> bool {
+    value.get(bit / 8).is_some_and(|byte| byte & (0x80 >> (bit % 8)) != 0)
+}
+
 fn random_bytes(seed: u64, length: usize) -> Vec<u8> {
     let byte = |at: usize| xxhash_rust::xxh3::xxh3_64_with_seed(&at.to_le_bytes(), seed) as u8;
     (0..length).map(byte).collect()
@@ -142,16 +146,16 @@ proptest! {
     #[test]
     fn counts_and_positions_cover_exactly_their_range(value in runs(), ranges in vec(range(), 20)) {
         for range in ranges {
-            let bits = range.clip(&value);
+            let bits = range.clip(View::Whole(&value));
             let is_reversed = range.first < 0 && range.last.is_some_and(|last| last < range.first);
             let counted = bits.clone().filter(|_| !is_reversed).unwrap_or_default();
             let expected = counted.filter(|&at| is_set(&value, at)).count();
-            prop_assert_eq!(count(Some(&value), range), Reply::Int(expected as i64));
+            prop_assert_eq!(count(Some(View::Whole(&value)), range), Reply::Int(expected as i64));
             let searched = bits.map_or(0..0, |it| it.start..it.end + usize::from(range.last.is_none()));
             for bit in [false, true] {
                 let found = searched.clone().find(|&at| is_set(&value, at) == bit);
                 let expected = Reply::Int(found.map_or(-1, |at| at as i64));
-                prop_assert_eq!(position(Some(&value), bit, range), expected);
+                prop_assert_eq!(position(Some(View::Whole(&value)), bit, range), expected);
             }
         }
     }
