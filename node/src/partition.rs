@@ -29,7 +29,7 @@ pub(crate) mod slot_stats;
 pub(crate) mod start_time;
 pub(crate) mod state_machine;
 pub(crate) mod sweeper;
-mod unlogged;
+pub(crate) mod unlogged;
 pub(crate) mod wait_queue;
 
 use std::sync::Arc;

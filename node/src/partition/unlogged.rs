@@ -15,14 +15,20 @@ use tokio::time::Instant;
 use super::admission::Admitted;
 use super::context::PartitionContext;
 use super::eviction::{self, decision::Writes};
-use super::{Partition, WriteError};
+use super::{Partition, WORK_PER_BYTE, WriteError, weight};
 use crate::peer::forward::Fence;
 
-/// Maximum estimated cost of a write to collections, or one that combines strings, that is executed at once.
+/// Maximum estimated cost of a write that is executed at once.
 const WORK_BYTES_MAX: usize = 64 << 10;
 
 /// The excess at which a writer evicts in other partitions. Its own comes first, and a large excess is left to the proposers.
 const FOREIGN_EXCESS_BYTES: Range<u64> = 32 << 10..1 << 20;
+
+/// Upper bound of the cost of a write to strings that was executed at once.
+#[inline]
+pub(crate) fn unlogged_work_bytes(write: &Write<'_>) -> usize {
+    (weight(write) * WORK_PER_BYTE).min(WORK_BYTES_MAX)
+}
 
 impl Partition {
     /// Returns true if no other replica can get the state of this locked store, or lead.
@@ -58,7 +64,8 @@ impl Partition {
         let mut store = self.store.lock();
         // The proposer limits the work between two turns of the event loop.
         let is_long = write.has_many_arguments()
-            || write.combines_strings() && store.values_bytes(write) > WORK_BYTES_MAX
+            || write.work_bytes() > 0
+                && store.string_work_bytes(write, self.time(now)) > WORK_BYTES_MAX
             || write.needs_estimate() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
         // The proposer holds the clock while it depends on the state.
         if self.clock.is_held() || is_long || !self.may_skip_log(&store) {

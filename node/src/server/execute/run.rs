@@ -27,6 +27,7 @@ use super::round::{Round, WRITES_BYTES_MAX};
 use super::sequence::{JobItem, Sequence};
 use crate::outcome::ReplyKind;
 use crate::partition::admission::Admitted;
+use crate::partition::unlogged::unlogged_work_bytes;
 use crate::partition::{Partition, weight};
 use crate::server::errors::ErrorReply;
 use crate::server::request_limits::fits_into_log;
@@ -211,16 +212,15 @@ impl Run {
         admitted: &Admitted<'_, '_>,
         bytes: usize,
     ) -> Option<Joined> {
-        // The weight assumes the worst case. For combined strings, the partition checks their actual size.
-        let may_be_long = || weight(admitted.write()) > 0 && !admitted.write().combines_strings();
         // It must not overtake a queued write, or a read that may have to be repeated.
-        if self.work.is_some() || self.lease.is_some() || may_be_long() {
+        if self.work.is_some() || self.lease.is_some() {
             return None;
         }
         let fence = round.context.peer.as_ref().map(|peer| &peer.fence);
         let core = &round.core.partitions;
         let reply =
             self.partition.write_unlogged(core, (slots, admitted), (fence, round.now), bytes)?;
+        round.read_work_bytes += unlogged_work_bytes(admitted.write());
         Some(Joined::Answered(round.put_reply(&reply)))
     }
 

@@ -16,8 +16,8 @@ use crate::types::bitmap::SOURCES_BYTES_MAX;
 use crate::types::bitmap::bitfield::written_length;
 use crate::types::hyperloglog::{REGISTERS_WORK_BYTES, hyperloglog_add_work_bytes};
 use crate::{
-    BitField, Bounds, FieldOp, Overlay, Read, References, SetCondition, Store, Trim, Write,
-    keys_of_read, keys_of_write,
+    BitField, Bounds, FieldOp, Overlay, Read, References, SetCondition, Store, Trim, UnixMillis,
+    Write, keys_of_read, keys_of_write,
 };
 
 /// Cost of a decompressed byte, and of a cell in the table of `LCS`.
@@ -351,6 +351,23 @@ impl Store {
             Ok(Some(_)) | Err(_) => return LoggedCost::default(),
         };
         self.reader(tables, self.stamp).logged_cost(&write, new_bytes)
+    }
+
+    /// As [`Write::work_bytes`], for a write that is executed at once, at this time.
+    #[must_use]
+    pub fn string_work_bytes(&self, write: &Write<'_>, now: UnixMillis) -> usize {
+        let WriteDescription { value, cost, .. } = write.describe();
+        let growth_to = |end: usize| {
+            let reader = self.reader(Tables::Store(self), now.max(self.stamp));
+            let item = keys_of_write(write).next().and_then(|key| reader.find(key));
+            end.saturating_sub(item.map_or(0, Item::value_len))
+        };
+        match (cost, value) {
+            (Cost::Bytes(end), ValueUse::Edited) => growth_to(end),
+            (Cost::Fields(ops), _) => growth_to(written_length(ops)),
+            (Cost::Bytes(_) | Cost::MergedRegisters { .. }, _) => self.values_bytes(write),
+            _ => write.work_bytes(),
+        }
     }
 
     /// Length of the current values of the keys of a write, without the nodes of large collections.

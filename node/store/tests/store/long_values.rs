@@ -109,6 +109,22 @@ fn writes_that_read_a_whole_long_value_count_its_length() {
 }
 
 #[test]
+fn a_write_at_an_offset_costs_only_the_growth_of_its_value() {
+    let mut p = with_values(900_000, 1);
+    let work_at = |p: &Partition, offset: u32| {
+        let bit = Write::SetBit { key: KEY, offset: u64::from(offset) * 8, bit: true };
+        [bit, Write::SetRange { key: KEY, offset, value: b"x" }]
+            .map(|it| p.store.string_work_bytes(&it, p.now))
+    };
+    assert_eq!(work_at(&p, 800_000), [0; 2]);
+    assert_eq!(work_at(&p, 1_000_000), [100_000; 2]);
+    assert_eq!(p.store.string_work_bytes(&add_field(800_000), p.now), 0);
+    p.write(expire(KEY));
+    p.wait(5000);
+    assert_eq!(work_at(&p, 800_000), [800_000; 2]);
+}
+
+#[test]
 fn an_overlay_keeps_its_value_when_the_store_changes() {
     let mut p = with_values(LONG, 1);
     let mut overlay = Overlay::new(&p.store, p.now);
