@@ -2,23 +2,29 @@
 # docs/operate/docker.md shows how to run it, also in place of the image of Redis.
 
 FROM rust:1.95-slim-bookworm AS build
-# jemalloc is built with make, and scripts/licences needs Python.
+# jemalloc is built with make, scripts/licences needs Python, and scripts/pgo also openssl.
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends make python3 rsync \
+    && apt-get install --yes --no-install-recommends make openssl python3 rsync \
     && rm -rf /var/lib/apt/lists/*
 COPY . /context
 WORKDIR /src
 # For `hoard version`: --build-arg HOARD_COMMIT=$(git rev-parse --short HEAD)
 ARG HOARD_COMMIT
+# For a faster hoard from scripts/pgo, as in a release: --build-arg PGO=yes
+ARG PGO=no
 ARG TARGETARCH
 # Cargo compares times, so it would miss the changes of an older checkout: rsync gives each changed file a new time.
 # The writer has a separate build, so that the features of its dependencies do not change those of the server.
 RUN --mount=type=cache,id=scatterhoard-registry,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,id=scatterhoard-bookworm-$TARGETARCH,target=/src,sharing=locked \
     rsync --recursive --links --checksum --delete --exclude=/target /context/ . \
-    && cargo build --release --locked --package scatterhoard --bin hoard \
+    && case "$PGO" in \
+        yes) hoard=$(scripts/pgo) ;; \
+        no) hoard=target/release/hoard && cargo build --release --locked --package scatterhoard --bin hoard ;; \
+        *) echo "PGO must be yes or no" >&2 && false ;; \
+    esac \
     && cargo build --release --locked --package scatterhoard-writer --bin hoard-writer \
-    && install -D --strip --target-directory /programs target/release/hoard target/release/hoard-writer \
+    && install -D --strip --target-directory /programs "$hoard" target/release/hoard-writer \
     && python3 scripts/licences /doc/licences scatterhoard scatterhoard-writer \
     && install --mode=644 LICENSE-APACHE LICENSE-MIT /doc
 
