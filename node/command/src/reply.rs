@@ -1,6 +1,6 @@
 //! Encodes the store's replies and command errors in RESP.
 
-use scatterhoard_resp::{Double, Encoder, Protocol};
+use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::{ListShape, PackedList, Reply};
 
 use crate::CommandError;
@@ -12,7 +12,7 @@ pub fn encode_reply(out: &mut Encoder<'_>, reply: &Reply<'_>) {
         Reply::Nil => out.null(),
         Reply::NilArray => out.null_array(),
         Reply::Double(number) => out.double(*number),
-        Reply::DoubleText(number) => out.bulk(Double(*number).to_string().as_bytes()),
+        Reply::DoubleText(number) => out.double_text(*number),
         Reply::Degrees(number) => out.fixed_double(*number),
         Reply::Decimal(digits) => out.formatted_double(digits),
         Reply::Int(number) => out.integer(*number),

@@ -150,12 +150,12 @@ impl<'a> Encoder<'a> {
 
     /// A floating-point number, in the format of [`Double`]. RESP2: a string.
     pub fn double(&mut self, number: f64) {
-        let (mut digits, mut buffer) = (itoa::Buffer::new(), [0; DOUBLE_BYTES_MAX]);
-        let text = match Double(number).integer() {
-            Some(integer) => digits.format(integer),
-            None => format_in(&mut buffer, format_args!("{}", Double(number))),
-        };
-        self.formatted_double(text);
+        self.double_digits(Double(number).text().as_bytes());
+    }
+
+    /// As [`Self::double`], but a string in both protocols.
+    pub fn double_text(&mut self, number: f64) {
+        self.bulk(Double(number).text().as_bytes());
     }
 
     /// A floating-point number with 17 decimal places, without zeros at the end. RESP2: a string.
@@ -165,11 +165,15 @@ impl<'a> Encoder<'a> {
 
     /// A floating-point number that is already text, without CR or LF. RESP2: a string.
     pub fn formatted_double(&mut self, text: &str) {
+        self.double_digits(text.as_bytes());
+    }
+
+    fn double_digits(&mut self, text: &[u8]) {
         match self.protocol {
-            Protocol::Resp2 => self.bulk(text.as_bytes()),
+            Protocol::Resp2 => self.bulk(text),
             Protocol::Resp3 => {
                 self.out.push(b',');
-                self.out.extend_from_slice(text.as_bytes());
+                self.out.extend_from_slice(text);
                 self.out.extend_from_slice(b"\r\n");
             }
         }
@@ -225,7 +229,7 @@ impl<'a> Encoder<'a> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// A type byte and a number. Most numbers are lengths below 100 and need only one write.
+    /// A type byte and a number. Most numbers are lengths below 1000 and need only one write.
     #[inline]
     fn header(&mut self, kind: u8, number: u64) {
         match number {
@@ -234,7 +238,11 @@ impl<'a> Encoder<'a> {
                 let (tens, ones) = (number as u8 / 10, number as u8 % 10);
                 self.out.extend_from_slice(&[kind, b'0' + tens, b'0' + ones, b'\r', b'\n']);
             }
-            100.. => {
+            100..=999 => {
+                let digit = |divisor| b'0' + (number / divisor % 10) as u8;
+                self.out.extend_from_slice(&[kind, digit(100), digit(10), digit(1), b'\r', b'\n']);
+            }
+            1000.. => {
                 self.out.push(kind);
                 self.out.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
                 self.out.extend_from_slice(b"\r\n");
@@ -271,36 +279,102 @@ impl Double {
         let is_exact = (integer as f64).to_bits() == self.0.to_bits();
         (is_exact && integer.unsigned_abs() <= 1 << 62).then_some(integer)
     }
+
+    /// The text, without the formatting machinery of `std` for most numbers.
+    fn text(self) -> DoubleText {
+        const ZEROS: &[u8] = b"0000000";
+        let (number, mut text) = (self.0, DoubleText::default());
+        let mut buffer = itoa::Buffer::new();
+        if let Some(integer) = self.integer() {
+            text.push(&[buffer.format(integer).as_bytes()]);
+            return text;
+        }
+        if number.is_sign_negative() && !number.is_nan() {
+            text.push(&[b"-"]);
+        }
+        if !number.is_finite() {
+            text.push(&[if number.is_nan() { b"nan" } else { b"inf" }]);
+            return text;
+        }
+        let (digits, decimals) =
+            short_decimal(number.abs()).unwrap_or_else(|| shortest_decimal(number.abs()));
+        let digits = buffer.format(digits).as_bytes();
+        let exponent = digits.len() as isize - 1 - decimals;
+        if decimals < -7 || decimals >= 7 && exponent.abs() >= 4 {
+            let (first, rest) = digits.split_at(1);
+            let point: &[u8] = if rest.is_empty() { b"" } else { b"." };
+            text.push(&[first, point, rest, if exponent < 0 { b"e" } else { b"e+" }]);
+            text.push(&[itoa::Buffer::new().format(exponent).as_bytes()]);
+        } else if decimals <= 0 {
+            text.push(&[digits, &ZEROS[..decimals.unsigned_abs()]]);
+        } else if exponent < 0 {
+            text.push(&[b"0.", &ZEROS[1..exponent.unsigned_abs()], digits]);
+        } else {
+            let (integer, fraction) = digits.split_at(1 + exponent.unsigned_abs());
+            text.push(&[integer, b".", fraction]);
+        }
+        text
+    }
 }
 
 impl fmt::Display for Double {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const ZEROS: &str = "0000000";
-        let number = self.0;
-        if let Some(integer) = self.integer() {
-            return f.write_str(itoa::Buffer::new().format(integer));
-        }
-        if !number.is_finite() {
-            return if number.is_nan() { f.write_str("nan") } else { write!(f, "{number}") };
-        }
-        let mut buffer = [0; DOUBLE_BYTES_MAX];
-        let scientific = format_in(&mut buffer, format_args!("{:e}", number.abs()));
-        let (digits, exponent) = scientific.split_once('e').expect("the format has an exponent");
-        let exponent: isize = exponent.parse().expect("an exponent is an integer");
-        let (first, rest) = digits.split_once('.').unwrap_or((digits, ""));
-        let sign = if number.is_sign_negative() { "-" } else { "" };
-        let decimals = rest.len() as isize - exponent;
-        if decimals < -7 || decimals >= 7 && exponent.abs() >= 4 {
-            write!(f, "{sign}{digits}e{exponent:+}")
-        } else if decimals <= 0 {
-            write!(f, "{sign}{first}{rest}{}", &ZEROS[..decimals.unsigned_abs()])
-        } else if exponent < 0 {
-            write!(f, "{sign}0.{}{first}{rest}", &ZEROS[1..exponent.unsigned_abs()])
-        } else {
-            let (integer, fraction) = rest.split_at(exponent.unsigned_abs());
-            write!(f, "{sign}{first}{integer}.{fraction}")
+        f.write_str(str::from_utf8(self.text().as_bytes()).expect("a number is ASCII"))
+    }
+}
+
+/// The text of a [`Double`].
+#[derive(Default)]
+struct DoubleText {
+    bytes: [u8; DOUBLE_BYTES_MAX],
+    length: usize,
+}
+
+impl DoubleText {
+    #[inline(always)]
+    fn push(&mut self, parts: &[&[u8]]) {
+        for part in parts {
+            self.bytes[self.length..][..part.len()].copy_from_slice(part);
+            self.length += part.len();
         }
     }
+
+    fn as_bytes(&self) -> &[u8] {
+        &self.bytes[..self.length]
+    }
+}
+
+/// The fewest digits that identify a finite number that is not negative, and how many of them are decimals. That
+/// count is negative if zeros follow the digits.
+fn shortest_decimal(number: f64) -> (u64, isize) {
+    let mut buffer = [0; DOUBLE_BYTES_MAX];
+    let scientific = format_in(&mut buffer, format_args!("{number:e}"));
+    let (mantissa, exponent) = scientific.split_once('e').expect("the format has an exponent");
+    let exponent: isize = exponent.parse().expect("an exponent is an integer");
+    let digits = mantissa.bytes().filter(u8::is_ascii_digit);
+    let (digits, count) =
+        digits.fold((0, 0), |(sum, count), digit| (sum * 10 + u64::from(digit - b'0'), count + 1));
+    (digits, count - 1 - exponent)
+}
+
+/// As [`shortest_decimal`], if the number can be written with 15 digits and no exponent, like most that clients send.
+///
+/// Two such texts never have the same `f64` (C, `DBL_DIG`), so the one that has this value is the shortest. The division
+/// rounds like a parser, because both of its operands are exact.
+fn short_decimal(number: f64) -> Option<(u64, isize)> {
+    let integer_digits_count = (number as u64).checked_ilog10().map_or(0, |log| log + 1);
+    let mut decimals = f64::DIGITS.checked_sub(integer_digits_count)?;
+    let scale = 10_i64.pow(decimals) as f64;
+    let mut digits = (number * scale + 0.5) as i64;
+    if digits == 0 || (digits as f64 / scale).to_bits() != number.to_bits() {
+        return None;
+    }
+    for (zeros_count, power) in [(8, 100_000_000), (4, 10_000), (2, 100), (1, 10)] {
+        if digits % power == 0 && decimals >= zeros_count {
+            (digits, decimals) = (digits / power, decimals - zeros_count);
+        }
+    }
+    Some((digits.unsigned_abs(), decimals as isize))
 }
 
 /// Formats a number without an allocation.

@@ -42,3 +42,47 @@ fn errors_begin_with_their_code() {
         "-NOPROTO unsupported protocol version\r\n"
     );
 }
+
+/// The text of a score, from the shortest digits of `std`.
+fn score_text(number: f64) -> String {
+    let scientific = format!("{number:e}");
+    let (mantissa, exponent) = scientific.split_once('e').expect("it has an exponent");
+    let exponent: i32 = exponent.parse().expect("it is an integer");
+    let decimals = mantissa.split_once('.').map_or(0, |it| it.1.len() as i32) - exponent;
+    if number.fract() == 0.0 && number.abs() <= 2_f64.powi(62) {
+        format!("{number:.0}")
+    } else if decimals < -7 || decimals >= 7 && exponent.abs() >= 4 {
+        format!("{mantissa}e{exponent:+}")
+    } else {
+        number.to_string()
+    }
+}
+
+#[test]
+fn a_score_has_the_shortest_digits_whatever_their_number_and_magnitude() {
+    let mut random = 1_u64;
+    let mut patterns = vec![0, 10_u64.pow(17), 10_u64.pow(18) - 1];
+    patterns.extend((0..100).map(|_| {
+        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        random
+    }));
+    for pattern in patterns.iter().map(|it| format!("{it:017}")) {
+        for (length, exponent) in (1..=17).flat_map(|it| (-34..26).map(move |at| (it, at))) {
+            let near: f64 = format!("{}e{exponent}", &pattern[..length]).parse().unwrap();
+            for number in [near, -near, near.next_up(), near.next_down()] {
+                let text = score_text(number);
+                let encoded = |reply| written(Protocol::Resp3, |out| encode_reply(out, &reply));
+                assert_eq!(encoded(Reply::Double(number)), format!(",{text}\r\n"));
+                let bulk = format!("${}\r\n{text}\r\n", text.len());
+                assert_eq!(encoded(Reply::DoubleText(number)), bulk);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_header_has_its_number_with_any_count_of_digits() {
+    for number in 0..1100 {
+        assert_eq!(written(Protocol::Resp2, |out| out.integer(number)), format!(":{number}\r\n"));
+    }
+}
