@@ -11,6 +11,9 @@ use crate::{LONG_REPLY_BYTES_MAX, OpError, Reply, reply_bytes};
 /// Lists with fewer items are not packed.
 const PACKED_ITEMS_MIN: usize = 32_768;
 
+/// Room for more items is not reserved in advance, because a filter may leave few.
+const RESERVED_ITEMS_MAX: usize = 2048;
+
 const CHUNK_BYTES: usize = if cfg!(test) { 1 << 10 } else { 1 << 20 };
 
 /// Maximum length of a floating-point number as text.
@@ -70,17 +73,29 @@ impl ListShape {
         items: impl IntoIterator<Item = Reply<'s>>,
     ) -> Result<Reply<'s>, OpError> {
         let mut items = items.into_iter();
-        let first: Vec<_> = items.by_ref().take(PACKED_ITEMS_MIN).collect();
+        let first: Vec<_> = match items.size_hint() {
+            // `collect` would grow the vector of a filter several times, and is slow for flattened pairs.
+            (_, Some(count_max @ ..PACKED_ITEMS_MIN)) => {
+                let mut all = Vec::with_capacity(count_max.min(RESERVED_ITEMS_MAX));
+                items.for_each(|item| all.push(item));
+                return Ok(self.unpacked(all));
+            }
+            _ => items.by_ref().take(PACKED_ITEMS_MIN).collect(),
+        };
         if first.len() < PACKED_ITEMS_MIN {
-            return Ok(match self {
-                Self::Tuple => Reply::Tuple(first),
-                Self::Set => Reply::Set(first),
-                Self::Entries => Reply::Entries(first),
-                Self::Pairs => Reply::Pairs(first),
-            });
+            return Ok(self.unpacked(first));
         }
         PackedList::new(self, bytes_max, &mut first.into_iter().chain(items))
             .map(|list| Reply::Packed(Box::new(list)))
+    }
+
+    fn unpacked(self, items: Vec<Reply<'_>>) -> Reply<'_> {
+        match self {
+            Self::Tuple => Reply::Tuple(items),
+            Self::Set => Reply::Set(items),
+            Self::Entries => Reply::Entries(items),
+            Self::Pairs => Reply::Pairs(items),
+        }
     }
 }
 
