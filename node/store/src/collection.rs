@@ -11,6 +11,7 @@ pub(crate) mod cost;
 mod cursor;
 pub(crate) mod editor;
 pub(crate) mod element;
+mod hash_order;
 pub(crate) mod integer_set;
 pub(crate) mod map;
 pub(crate) mod multi_key;

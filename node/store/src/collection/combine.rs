@@ -8,6 +8,7 @@ use std::slice;
 
 use super::Collection;
 use super::element::Text;
+use super::hash_order::MemberLookup;
 use super::map::Entry;
 use super::replies::{bulk, integer};
 use crate::log::write_codec::logged;
@@ -230,13 +231,31 @@ impl<'s> Operand<'s> {
             digits.iter().map(|it| Entry::named(it)).chain(self.set.entries_in(0..stored_count));
         entries.map(move |entry| (entry.name, or_zero(entry.score() * self.weight)))
     }
+}
 
-    /// May be NaN: an infinity times 0.
-    fn score_of(self, name: &[u8]) -> Option<f64> {
-        match self.set.integers() {
-            Some(integers) => integers.position_of(name).map(|_| self.weight),
-            None => self.set.get(name).map(|entry| entry.score() * self.weight),
-        }
+/// An operand in which the members of the first one are looked up, in their order.
+struct SearchedOperand<'s> {
+    operand: Operand<'s>,
+    lookup: Option<MemberLookup<'s>>,
+}
+
+impl<'s> SearchedOperand<'s> {
+    fn new(operand: Operand<'s>, first: Operand<'s>) -> Self {
+        Self { operand, lookup: MemberLookup::new(operand.set, first.set) }
+    }
+
+    /// May be NaN: an infinity times 0. `hash` is that of the name in the first operand.
+    #[inline]
+    fn score_of(&mut self, name: &[u8], hash: u32) -> Option<f64> {
+        let Operand { set, weight, .. } = self.operand;
+        let entry = match &mut self.lookup {
+            Some(lookup) => lookup.get(name, hash),
+            None if let Some(integers) = set.integers() => {
+                return integers.position_of(name).map(|_| weight);
+            }
+            None => set.get(name),
+        };
+        entry.map(|entry| entry.score() * weight)
     }
 }
 
@@ -444,16 +463,18 @@ fn intersection(
 ) -> Result<Members<'_>, OpError> {
     operands.sort_by_key(|operand| operand.set.entries_count());
     let Some((first, others)) = operands.split_first() else { return Ok(Vec::new()) };
+    let mut others: Vec<_> = others.iter().map(|&it| SearchedOperand::new(it, *first)).collect();
     let (mut members, mut lookups_count) = (Vec::new(), 0);
     for (name, score) in first.members() {
         if members.len() == limit {
             break;
         }
         lookups_count += usize::from(others.is_empty());
-        let total = others.iter().try_fold(score, |total, other| {
+        let hash = first.set.hash_of(name);
+        let total = others.iter_mut().try_fold(score, |total, other| {
             lookups_count += cost_of(name);
             limits.check_changed(lookups_count).ok()?;
-            Some(aggregate.apply(total, other.score_of(name)?))
+            Some(aggregate.apply(total, other.score_of(name, hash)?))
         });
         limits.check_changed(lookups_count)?;
         members.extend(total.map(|total| (name, total)));
@@ -499,7 +520,10 @@ fn difference<'s>(operands: &[Operand<'s>], limits: Limits) -> Result<Members<'s
         searches.chain(small.iter().flat_map(|it| it.members()).map(|(name, _)| cost_of(name))),
     )?;
     let excluded: HashSet<_> = small.iter().flat_map(|it| it.members()).map(|it| it.0).collect();
-    let is_kept =
-        |name| !excluded.contains(name) && large.iter().all(|other| !other.set.contains(name));
+    let mut large: Vec<_> = large.into_iter().map(|it| SearchedOperand::new(it, *first)).collect();
+    let mut is_kept = |name| {
+        let hash = first.set.hash_of(name);
+        !excluded.contains(name) && large.iter_mut().all(|it| it.score_of(name, hash).is_none())
+    };
     Ok(first.members().filter(|&(name, _)| is_kept(name)).collect())
 }
