@@ -66,7 +66,7 @@ impl Partition {
         let is_long = write.has_many_arguments()
             || write.work_bytes() > 0
                 && store.string_work_bytes(write, self.time(now)) > WORK_BYTES_MAX
-            || write.needs_estimate() && store.write_cost(write).work_bytes > WORK_BYTES_MAX;
+            || write.needs_estimate() && store.immediate_work_bytes(write) > WORK_BYTES_MAX;
         // The proposer holds the clock while it depends on the state.
         if self.clock.is_held() || is_long || !self.may_skip_log(&store) {
             return None;

@@ -8,6 +8,7 @@
 
 pub(crate) mod combine;
 pub(crate) mod cost;
+pub(crate) mod current_cost;
 mod cursor;
 pub(crate) mod editor;
 pub(crate) mod element;

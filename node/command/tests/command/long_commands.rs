@@ -37,11 +37,11 @@ const STEPS: [&str; 21] = [
     "ZREMRANGEBYRANK {t}z 0 0",
 ];
 
-fn words(line: &str) -> Vec<&[u8]> {
+pub(crate) fn words(line: &str) -> Vec<&[u8]> {
     line.split(' ').map(str::as_bytes).collect()
 }
 
-fn entry(version: EntryVersion, millis: u64, lines: &[impl AsRef<str>]) -> Vec<u8> {
+pub(crate) fn entry(version: EntryVersion, millis: u64, lines: &[impl AsRef<str>]) -> Vec<u8> {
     let mut out = Vec::new();
     encode_header_of(version, &mut out, UnixMillis::new(millis));
     for line in lines.iter().map(AsRef::as_ref) {
@@ -70,7 +70,7 @@ fn encode_command(out: &mut Vec<u8>, line: &str) {
     encode_step(out, &Step { slot: slot_of_write(&write).expect(line), write });
 }
 
-fn read(store: &Store, line: &str) -> Reply<'static> {
+pub(crate) fn read(store: &Store, line: &str) -> Reply<'static> {
     let words = words(line);
     let read = match parse(Args::from(&words), store.stamp()).expect(line) {
         Command::Read(read) => read,

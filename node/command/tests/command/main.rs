@@ -4,6 +4,7 @@ mod any_request;
 mod collections;
 mod documented;
 mod dump;
+mod estimates;
 mod expiry;
 mod geo;
 mod globs;

@@ -1,4 +1,4 @@
-//! Estimates of the part of a collection that a write processes.
+//! Estimates of the part of a collection that a write processes. See also [`super::current_cost`].
 
 use super::Collection;
 use super::replies::ELEMENT_BYTES;
@@ -7,7 +7,7 @@ use crate::offload::work::Cost;
 use crate::table::item::{Item, ValueKind};
 
 /// To compare an element of a list is about this many times faster than to remove it.
-const SEARCH_SPEEDUP: usize = 8;
+pub(super) const SEARCH_SPEEDUP: usize = 8;
 
 /// The part of a collection that a write may process, in addition to its arguments.
 #[derive(Clone, Copy)]

@@ -119,7 +119,7 @@ impl Sort<'_> {
     }
 
     /// Each pattern, with the error if it is not allowed.
-    fn patterns(&self) -> impl Iterator<Item = (KeyPattern<'_>, OpError)> {
+    pub(super) fn patterns(&self) -> impl Iterator<Item = (KeyPattern<'_>, OpError)> {
         let by = match self.by {
             SortBy::Pattern { pattern } => Some((pattern, OpError::SortByDenied)),
             SortBy::Element | SortBy::Position => None,
@@ -128,6 +128,13 @@ impl Sort<'_> {
             SortOutput::Pattern { pattern } => Some((pattern, OpError::SortGetDenied)),
             SortOutput::Element | SortOutput::Nil => None,
         }))
+    }
+
+    /// The number of elements that it reads from this collection.
+    pub(super) fn examined_count(&self, collection: Collection<'_>) -> usize {
+        let count = collection.entries_count();
+        let has_order = collection.kind.value_type() != ValueType::Set;
+        if has_order && self.by == SortBy::Position { self.range_in(count).len() } else { count }
     }
 
     /// The positions that `LIMIT` selects among this many elements.

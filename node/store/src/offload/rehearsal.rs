@@ -6,6 +6,7 @@
 //! actual size of its collections, and discards a rehearsal if its store has changed meanwhile.
 
 mod scratch;
+mod trial;
 
 use std::collections::{HashSet, VecDeque};
 
@@ -80,7 +81,7 @@ impl Store {
     }
 
     /// As [`Self::is_long_entry`], and also if it puts a large collection under a key. Until it is applied, a long entry
-    /// that uses this key seems short.
+    /// that uses this key seems short. Earlier entries may be in flight, so it makes no [trial].
     #[must_use]
     pub fn may_begin_long_work(&self, entry: &LogEntry<'_>) -> bool {
         let is_long = |(_, cost): (_, LoggedCost)| {
@@ -110,10 +111,12 @@ impl Store {
             .unwrap_or_default()
     }
 
-    /// The numbers of the expensive steps, if they take long together.
+    /// The numbers of the expensive steps, if they take long together. All earlier entries must be applied.
     fn long_steps(&self, scope: EntryScope, entry: &LogEntry<'_>) -> Option<Vec<u64>> {
         let (numbers, cost) = self.expensive_steps(scope, entry)?;
-        (cost.work_bytes >= LONG_WORK_BYTES).then_some(numbers)
+        let is_long =
+            cost.work_bytes >= LONG_WORK_BYTES && !self.proves_short(scope, entry, &numbers);
+        is_long.then_some(numbers)
     }
 
     /// Their numbers and their total cost. `None`: the entry is invalid.

@@ -31,9 +31,13 @@ pub(crate) const LONG_WORK_BYTES: usize = 4 << 20;
 /// A write with fewer elements in its arguments is limited by the size of an entry.
 const LONG_ARGUMENTS_COUNT_MIN: usize = 16_384;
 /// Cost of an element in the arguments.
-const ARGUMENT_WORK_BYTES: usize = 1024;
+pub(super) const ARGUMENT_WORK_BYTES: usize = 1024;
 /// To read the values of a smaller overlay costs no more than to find their keys.
 const SMALL_OVERLAY_BYTES: usize = 4096;
+/// A smaller part of collections costs less than a look at their contents could save.
+const INSPECTED_BYTES_MIN: usize = 4096;
+/// The same for a read. Its estimate decides only how often a pipeline lets other tasks run.
+const INSPECTED_READ_BYTES_MIN: usize = 32 << 10;
 
 /// The work of a write, in addition to the length of its request.
 #[derive(Clone, Copy)]
@@ -213,7 +217,7 @@ impl Write<'_> {
     }
 
     #[inline]
-    fn arguments_count(&self) -> usize {
+    pub(super) fn arguments_count(&self) -> usize {
         match self.describe().cost {
             Cost::Arguments(count)
             | Cost::Named(count)
@@ -264,9 +268,28 @@ impl Reader<'_> {
             .fold(0, usize::saturating_add)
     }
 
+    /// As [`Self::processed_bytes`], if nothing changes the keys before the write.
+    fn immediately_processed_bytes(&self, write: &Write<'_>) -> usize {
+        let bytes = self.processed_bytes(write);
+        if bytes < INSPECTED_BYTES_MIN {
+            return bytes;
+        }
+        self.currently_written_bytes(write).map_or(bytes, |current| current.min(bytes))
+    }
+
+    /// The cost of a write that is executed on exactly this state.
+    pub(super) fn immediate_work_bytes(&self, write: &Write<'_>) -> usize {
+        self.cost_with(write, self.immediately_processed_bytes(write)).work_bytes
+    }
+
     /// The cost of a write if any of its collections may also have `new_bytes` more.
     pub(super) fn logged_cost(&self, write: &Write<'_>, new_bytes: usize) -> LoggedCost {
         let bytes = self.processed_bytes(write).saturating_add(write.extent().bytes_of(new_bytes));
+        self.cost_with(write, bytes)
+    }
+
+    /// The cost of a write that processes this many bytes of collections.
+    fn cost_with(&self, write: &Write<'_>, bytes: usize) -> LoggedCost {
         let first_item = || self.find(keys_of_write(write).next()?);
         let (created_bytes, other_work_bytes) = match write.describe().cost {
             Cost::WholeValue => (first_item().and_then(Item::tree).map_or(0, Tree::bytes), 0),
@@ -298,10 +321,10 @@ impl Reader<'_> {
 }
 
 impl Overlay {
-    /// Returns true if a write must not run on the event loop. Replicas rehearse it.
+    /// Returns true if the next write must not run on the event loop. Replicas rehearse it.
     #[must_use]
     pub fn is_long(&self, store: &Store, write: &Write<'_>) -> bool {
-        self.reader(store).logged_cost(write, 0).work_bytes >= LONG_WORK_BYTES
+        self.reader(store).immediate_work_bytes(write) >= LONG_WORK_BYTES
     }
 
     /// Estimated cost of reading the strings of a write whose keys are [prepared](Self::prepare).
@@ -325,7 +348,8 @@ impl Overlay {
 }
 
 impl Store {
-    /// Estimated cost of a write to collections of this store. It is 0 for other writes.
+    /// Estimated cost of a write to collections of this store. It is 0 for other writes. It allows for earlier writes
+    /// that change where a search ends.
     #[must_use]
     pub fn write_cost(&self, write: &Write<'_>) -> WriteCost {
         let bytes = self.reader(Tables::Store(self), self.stamp).processed_bytes(write);
@@ -333,6 +357,14 @@ impl Store {
             work_bytes: bytes.saturating_mul(COLLECTION_FACTOR).min(SOURCES_BYTES_MAX),
             reply_bytes: if matches!(write.extent(), Extent::Returned(_)) { bytes } else { 0 },
         }
+    }
+
+    /// As the work in [`Self::write_cost`], for a write that is executed before any other one. It is lower if a search
+    /// ends early, or if the write needs few elements of a large collection.
+    #[must_use]
+    pub fn immediate_work_bytes(&self, write: &Write<'_>) -> usize {
+        let bytes = self.reader(Tables::Store(self), self.stamp).immediately_processed_bytes(write);
+        bytes.saturating_mul(COLLECTION_FACTOR).min(SOURCES_BYTES_MAX)
     }
 
     /// Estimated cost of a step, after earlier steps of its entry have created collections of `new_bytes`.
@@ -394,7 +426,13 @@ impl Store {
                 .fold(LOOP_FACTOR, usize::saturating_mul),
             ReadCost::Registers => (keys_of_read(read).count() + 1) * REGISTERS_WORK_BYTES,
             ReadCost::Dumped => items().filter(|it| it.kind().is_collection()).map(searched).sum(),
-            ReadCost::Searched => items().map(searched).fold(0, usize::saturating_add),
+            ReadCost::Searched => {
+                let all = items().map(Item::bytes).fold(0, usize::saturating_add);
+                let current =
+                    || self.reader(Tables::Store(self), self.stamp).currently_read_bytes(read);
+                let current = (all >= INSPECTED_READ_BYTES_MIN).then(current).flatten();
+                current.map_or(all, |bytes| bytes.min(all)).saturating_mul(COLLECTION_FACTOR)
+            }
         };
         // The reply to other reads has the whole value, or needs none.
         let is_partial =

@@ -65,16 +65,36 @@ impl<'s> Collection<'s> {
         self.get(name).map(|member| GeoPosition::from_score(member.score()))
     }
 
-    fn search(self, search: &GeoSearch<'_>, limits: Limits) -> Result<Vec<Hit<'s>>, OpError> {
-        let GeoSearch { center, shape, unit, order, count, stops_early } = *search;
-        let center = match center {
-            _ if self.is_empty() => return Ok(Vec::new()),
-            GeoCenter::Member { member } => self.position(member).ok_or(OpError::NoGeoMember)?,
+    /// `None`: the member at the center does not exist.
+    fn area_of(self, search: &GeoSearch<'_>) -> Option<Area> {
+        let center = match search.center {
+            GeoCenter::Member { member } => self.position(member)?,
             GeoCenter::Position { position } => position,
         };
+        Some(Area { center, shape: search.shape, unit: search.unit })
+    }
+
+    /// The number of members whose distance a search may compute.
+    pub(crate) fn count_candidates(self, search: &GeoSearch<'_>) -> usize {
+        let cells = self.area_of(search).into_iter().flat_map(|area| area.cells());
+        cells.map(|cell| self.members_of(cell).len()).sum()
+    }
+
+    fn members_of(self, cell: grid::Cell) -> impl ExactSizeIterator<Item = Entry<'s>> {
+        let min = ScoreBound::Included { score: cell.scores().start };
+        let max = ScoreBound::Excluded { score: cell.scores().end };
+        let bounds = Bounds::Score { min, max };
+        self.ranking().select(Selection { bounds, from: End::Front, offset: 0, limit: -1 })
+    }
+
+    fn search(self, search: &GeoSearch<'_>, limits: Limits) -> Result<Vec<Hit<'s>>, OpError> {
+        let GeoSearch { unit, order, count, stops_early, .. } = *search;
+        if self.is_empty() {
+            return Ok(Vec::new());
+        }
+        let area = self.area_of(search).ok_or(OpError::NoGeoMember)?;
         let count = count.and_then(|count| usize::try_from(count).ok()).unwrap_or(usize::MAX);
-        let mut found =
-            self.members_in(Area { center, shape, unit }, stops_early.then_some(count), limits)?;
+        let mut found = self.members_in(area, stops_early.then_some(count), limits)?;
         // Stable, so that equal distances stay in the order of the search.
         match order {
             Some(End::Front) => found.sort_by(|one, other| one.1.total_cmp(&other.1)),
@@ -92,13 +112,7 @@ impl<'s> Collection<'s> {
         count_max: Option<usize>,
         limits: Limits,
     ) -> Result<Vec<(Entry<'s>, f64)>, OpError> {
-        let in_cell = |cell: grid::Cell| {
-            let min = ScoreBound::Included { score: cell.scores().start };
-            let max = ScoreBound::Excluded { score: cell.scores().end };
-            let bounds = Bounds::Score { min, max };
-            self.ranking().select(Selection { bounds, from: End::Front, offset: 0, limit: -1 })
-        };
-        let cells: Vec<_> = area.cells().into_iter().map(in_cell).collect();
+        let cells: Vec<_> = area.cells().into_iter().map(|cell| self.members_of(cell)).collect();
         if count_max.is_none() {
             limits.check_changed(cells.iter().map(ExactSizeIterator::len).sum())?;
         }

@@ -1,6 +1,7 @@
 //! Lists: each record is an element. Every integer is stored as a number.
 
 use crate::collection::cost::Extent;
+use crate::collection::current_cost::PROBED_COUNT_MAX;
 use crate::collection::editor::Editor;
 use crate::collection::element::Element;
 use crate::collection::op::End;
@@ -65,6 +66,15 @@ impl<'a> ListWrite<'a> {
             },
         }
     }
+
+    /// The search that precedes the change, if there is one.
+    pub(crate) fn search(&self) -> Option<ListSearch<'a>> {
+        match *self {
+            Self::Insert { pivot, .. } => Some(ListSearch::of_count(pivot, 1)),
+            Self::Remove { count, value } => Some(ListSearch::of_count(value, count)),
+            Self::Push { .. } | Self::Pop { .. } | Self::Set { .. } | Self::Trim { .. } => None,
+        }
+    }
 }
 
 #[inline(always)]
@@ -91,7 +101,7 @@ pub enum ListRead<'a> {
     Position { value: &'a [u8], rank: i64, count: Option<u64>, compared_max: u64 },
 }
 
-impl ListRead<'_> {
+impl<'a> ListRead<'a> {
     #[inline(always)]
     pub(crate) fn cost(&self) -> ReadCost {
         match self {
@@ -99,6 +109,51 @@ impl ListRead<'_> {
             Self::Position { .. } => ReadCost::Searched,
         }
     }
+
+    /// The search of `LPOS`.
+    pub(crate) fn search(&self) -> Option<ListSearch<'a>> {
+        let Self::Position { value, rank, count, compared_max } = *self else { return None };
+        let search = ListSearch::of_count(value, rank);
+        let matches_count = (search.matches_count - 1).saturating_add(limit(count.unwrap_or(1)));
+        Some(ListSearch { matches_count, compared_max: limit(compared_max), ..search })
+    }
+}
+
+/// A search for a value from one end of a list.
+#[derive(Clone, Copy)]
+pub(crate) struct ListSearch<'a> {
+    pub(crate) value: &'a [u8],
+    from: End,
+    /// It ends after this many matches, at least 1.
+    pub(crate) matches_count: usize,
+    compared_max: usize,
+}
+
+impl<'a> ListSearch<'a> {
+    /// A negative count searches from the back, and 0 finds all matches.
+    fn of_count(value: &'a [u8], count: i64) -> Self {
+        let from = if count < 0 { End::Back } else { End::Front };
+        Self { value, from, matches_count: limit(count.unsigned_abs()), compared_max: usize::MAX }
+    }
+
+    /// Upper bound of the elements that it compares. It tries the search on the first ones.
+    pub(crate) fn compared_count(self, list: Sequence<'_>) -> usize {
+        /// Limits the time of the comparisons with a long value.
+        const PROBED_BYTES_MAX: usize = 1 << 20;
+        let count = self.compared_max.min(list.count());
+        let probed_count =
+            count.min(PROBED_COUNT_MAX).min(PROBED_BYTES_MAX / (1 + self.value.len()));
+        if self.matches_count > probed_count {
+            return count;
+        }
+        let last = find(list, self.value, self.from, probed_count).nth(self.matches_count - 1);
+        last.map_or(count, |at| if self.from == End::Front { at + 1 } else { list.count() - at })
+    }
+}
+
+/// Converts a limit for which 0 means none.
+fn limit(number: u64) -> usize {
+    usize::try_from(number).ok().filter(|&it| it > 0).unwrap_or(usize::MAX)
 }
 
 /// Maximum size of a packed list in its plain form. Redis, `list-max-listpack-size -2`.
@@ -133,10 +188,11 @@ pub(crate) fn read<'s>(
             ListShape::Tuple.limited(list.elements(range, End::Front).map(Element::reply))?
         }
         ListRead::Position { value, rank, count, compared_max } => {
-            let limit = |number: u64| {
-                usize::try_from(number).ok().filter(|&it| it > 0).unwrap_or(usize::MAX)
-            };
-            limits.check_examined(limit(compared_max).min(list.count()))?;
+            if limits.check_examined(limit(compared_max).min(list.count())).is_err()
+                && let Some(search) = op.search()
+            {
+                limits.check_examined(search.compared_count(list))?;
+            }
             let matches = find(
                 list,
                 value,
@@ -227,9 +283,8 @@ pub(crate) fn pop(editor: &mut Editor<'_>, end: End, count: Option<u64>) -> Outc
 }
 
 fn remove(editor: &mut Editor<'_>, count: i64, value: &[u8]) -> Outcome {
-    let (length, from) = (editor.records().count(), if count < 0 { End::Back } else { End::Front });
-    let count_max =
-        usize::try_from(count.unsigned_abs()).ok().filter(|&it| it > 0).unwrap_or(usize::MAX);
+    let length = editor.records().count();
+    let ListSearch { from, matches_count: count_max, .. } = ListSearch::of_count(value, count);
     let matches = find(editor.records(), value, from, length);
     let mut positions: Vec<_> =
         matches.take(count_max.min(editor.limits.changed_max() + 1)).collect();

@@ -54,7 +54,7 @@ impl<'s> Ranking<'s> {
     }
 
     /// The positions of a selection, before [`Self::within`] has checked them.
-    fn search_selection(self, selection: Selection<'_>) -> Range<usize> {
+    pub(crate) fn search_selection(self, selection: Selection<'_>) -> Range<usize> {
         let Selection { bounds, from, offset, limit } = selection;
         let all = self.search(bounds, from);
         let rest_count =

@@ -136,6 +136,20 @@ impl<'s> Collection<'s> {
     pub(crate) fn count_undelivered(self, group: &[u8]) -> Option<usize> {
         self.stream().group(group).map(|group| self.count_after(group.last_id))
     }
+
+    /// The number of pending entries of a group, or 0 if it does not exist.
+    pub(crate) fn count_pending(self, group: &[u8]) -> usize {
+        let stream = self.stream();
+        stream.group(group).map_or(0, |group| stream.all(group.pending()).len())
+    }
+
+    /// As [`Self::count_pending`], for one consumer.
+    pub(crate) fn count_owned(self, group: &[u8], consumer: &[u8]) -> usize {
+        let stream = self.stream();
+        let owned =
+            |group: layout::Group| Some(group.owned_by(stream.consumer(group, consumer)?.number));
+        stream.group(group).and_then(owned).map_or(0, |prefix| stream.all(prefix).len())
+    }
 }
 
 #[cfg(test)]

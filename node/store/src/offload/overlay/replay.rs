@@ -91,7 +91,7 @@ impl Overlay {
         if write.sort_with_patterns().is_some() || write.derivation().ok()?.is_some() {
             return None;
         }
-        let work_bytes = self.reader(store).logged_cost(write, 0).work_bytes;
+        let work_bytes = self.reader(store).immediate_work_bytes(write);
         budget.work_bytes = budget.work_bytes.checked_sub(work_bytes.max(write.work_bytes()))?;
         for key in keys_of_write(write) {
             if self.bytes() + self.uncopied_bytes(store, key, write) > budget.copied_bytes {

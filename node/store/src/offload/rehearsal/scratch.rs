@@ -11,6 +11,7 @@ use crate::store::EntryScope;
 use crate::table::access::Counting;
 use crate::table::item::Item;
 use crate::table::key_hash::KeyHash;
+use crate::table::reader::{Reader, Tables};
 use crate::table::slot_meta::LoadLease;
 use crate::table::slot_table::SlotTable;
 use crate::table::writer::Writer;
@@ -69,6 +70,11 @@ impl Scratch {
 
     pub(super) fn clear(&mut self) {
         self.table = SlotTable::new(self.seed);
+    }
+
+    /// Read access for estimates. The copies must be from this store.
+    pub(super) fn reader<'s>(&'s self, store: &'s Store, now: UnixMillis) -> Reader<'s> {
+        store.reader(Tables::Detached(&self.table), now)
     }
 
     /// Executes a write whose effect only later steps need.

@@ -116,6 +116,13 @@ impl Ranking<'_> {
         if is_found { (rest.start, rest.end) } else { (0, 0) }
     }
 
+    /// Returns true if all members have the same score, so that no range [needs a scan](Self::needs_scan).
+    pub(crate) fn has_one_rank(self) -> bool {
+        let rank_at =
+            |end| self.iter(at_end(0..self.count(), end, 1), end).next().map(|it| it.rank);
+        rank_at(End::Front) == rank_at(End::Back)
+    }
+
     /// Returns true if [`Self::within`] has to compare the members of this range one by one.
     pub(super) fn needs_scan(self, bounds: Bounds<'_>, range: &Range<usize>) -> bool {
         let Bounds::CheckedLex { min, max } = bounds else { return false };

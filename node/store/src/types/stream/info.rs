@@ -8,6 +8,7 @@ use super::layout::{Consumer, Group, Key, Pending, Stream};
 use super::op::PendingRange;
 use super::replies::{ReadBudget, limit, unsigned};
 use super::{NODE_ENTRIES_COUNT, entries};
+use crate::collection::current_cost::PROBED_COUNT_MAX;
 use crate::collection::replies::{bulk, integer};
 use crate::{End, OpError, Reply, UnixMillis};
 
@@ -155,15 +156,23 @@ pub(super) fn pending<'s>(
         Some(None) => return Ok(Reply::Tuple(Vec::new())),
         consumer => consumer.flatten().map(|consumer| consumer.number),
     };
-    if range.idle_ms_min > 0 {
-        budget.limits.check_examined(stream.all(group.pending()).len())?;
-    }
     let idle_ms = |pending: Pending| now.millis().saturating_sub(pending.delivered_at);
-    let selected = stream
-        .pending_from(group, consumer, range.first)
-        .take_while(|&(id, _)| id <= range.last)
-        .filter(|&(_, pending)| idle_ms(pending) >= range.idle_ms_min)
-        .take(limit(range.count));
+    let in_range = || {
+        stream.pending_from(group, consumer, range.first).take_while(|&(id, _)| id <= range.last)
+    };
+    let is_idle = |&(_, pending): &(StreamId, Pending)| idle_ms(pending) >= range.idle_ms_min;
+    let count = limit(range.count);
+    let ends_early = || {
+        in_range().take(PROBED_COUNT_MAX).filter(is_idle).take(count).count() == count
+            || in_range().nth(PROBED_COUNT_MAX).is_none()
+    };
+    if range.idle_ms_min > 0
+        && let Err(error) = budget.limits.check_examined(stream.all(group.pending()).len())
+        && !ends_early()
+    {
+        return Err(error);
+    }
+    let selected = in_range().filter(is_idle).take(count);
     budget
         .list(selected, PENDING_WIDTH, |_, it| Ok(owned_pending(stream, group, it, idle_ms(it.1))))
 }
