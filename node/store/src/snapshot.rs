@@ -634,7 +634,7 @@ fn install_range(
         table.clear_range(range);
     }
     for _ in 0..fields.count()? {
-        let item = decode_item(fields, None)?;
+        let item = decode_item(fields, None, table.seed())?;
         let hash = table.hash_of(item.key());
         if !range.contains(hash.place()) || table.locate(hash, item.key()).is_some() {
             return Err(CorruptSnapshot("key outside its hash range, or duplicate"));

@@ -6,18 +6,22 @@
 //! tree     (hash of the name u32 < 2^31, entry)*, (0x80, rank u64, name)*           big-endian, so sorted as bytes
 //! ```
 //! The *rank* of an entry is a score or a deadline. The second part of a tree is an index of the entries that have
-//! one. Packed entries are in the order of insertion, except in sorted sets.
+//! one. Packed entries are in the order of insertion, except in sorted sets. The index of a sorted set has
+//! references instead of [long names](long_names).
+
+mod long_names;
 
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use self::long_names::{needs_reference, push_reference};
 use super::Collection;
 use super::cursor::{Cursor, Path};
 use super::editor::Editor;
 use super::integer_set::INTEGERS_MAX;
 use super::op::End;
 use super::records::{RecordBuffer, Records};
-use super::sequence::Sequence;
+use super::sequence::{Iter, Sequence};
 use super::tree::{PathPrefetch, Tree, prefix_of};
 use crate::table::item::ValueKind;
 use crate::table::key_hash::KeyHash;
@@ -31,7 +35,7 @@ const HASH_BYTES: usize = size_of::<u32>();
 /// First byte of the records of the index. It is above that of every hash.
 const INDEX_TAG: u8 = 0x80;
 /// Upper bound of the bytes before the name in a record of the index, including its length.
-const INDEXED_BYTES_MAX: usize = 16;
+pub(super) const INDEXED_BYTES_MAX: usize = 16;
 
 /// A field of a hash, or a member of a set or a sorted set.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -121,8 +125,21 @@ impl<'a> Entry<'a> {
     }
 }
 
-fn push_indexed(out: &mut RecordBuffer, rank: u64, name: &[u8]) {
-    out.push(&[&[INDEX_TAG], &rank.to_be_bytes(), name]);
+/// The order of names in a tree.
+#[inline]
+fn name_hash(name: &[u8], seed: u64) -> u32 {
+    (KeyHash::new(name, seed).0 >> 33) as u32
+}
+
+/// In a tree with long names: the number of records before the one of the index with this rank and name. `own` is that
+/// record if its entry may be removed already.
+fn seek_resolved(tree: &Tree, rank: u64, name: &[u8], own: Option<&[u8]>) -> usize {
+    let prefix = u64::from(INDEX_TAG) << 56 | rank >> 8;
+    tree.partition_point(prefix, |record| {
+        let other = Entry::parse_indexed(record);
+        other.rank < Some(rank)
+            || other.rank == Some(rank) && own != Some(record) && tree.resolve(other.name) < name
+    })
 }
 
 /// The result of a search for a name.
@@ -181,7 +198,21 @@ impl<'s> Collection<'s> {
 
     /// The order of names in a tree.
     pub(super) fn hash_of(self, name: &[u8]) -> u32 {
-        (KeyHash::new(name, self.seed).0 >> 33) as u32
+        name_hash(name, self.seed)
+    }
+
+    /// Returns true if the index has a reference instead of this name.
+    #[inline]
+    fn refers_to(self, name: &[u8]) -> bool {
+        needs_reference(name) && self.kind == ValueKind::SortedSet
+    }
+
+    #[inline]
+    fn push_indexed(self, out: &mut RecordBuffer, rank: u64, name: &[u8]) {
+        match self.refers_to(name) {
+            true => push_reference(out, rank, name, self.seed),
+            false => out.push(&[&[INDEX_TAG], &rank.to_be_bytes(), name]),
+        }
     }
 
     pub(crate) fn get(self, name: &[u8]) -> Option<Entry<'s>> {
@@ -209,6 +240,19 @@ impl<'s> Collection<'s> {
             position += 1;
         }
         Found { cursor: Cursor::at(position), entry: None }
+    }
+
+    /// As [`Sequence::seek`], for the record of the index that stands for this name.
+    #[inline]
+    fn seek_indexed(self, record: &[u8], name: &[u8]) -> (usize, Iter<'s>) {
+        match self.records {
+            Sequence::Tree(tree) if tree.has_long_names() => {
+                let rank = Entry::parse_indexed(record).rank.unwrap_or(0);
+                let position = seek_resolved(tree, rank, name, Some(record));
+                (position, self.records.iter(position..usize::MAX, End::Front))
+            }
+            _ => self.records.seek(record),
+        }
     }
 
     /// The entries that have a rank. The collection must be a sorted set, or a hash with deadlines.
@@ -283,13 +327,14 @@ impl<'s> Ranking<'s> {
         range: Range<usize>,
         from: End,
     ) -> impl ExactSizeIterator<Item = Entry<'s>> {
-        let is_packed = self.is_packed();
         let records = self.records.iter(self.start + range.start..self.start + range.end, from);
-        records.map(
-            move |record| {
-                if is_packed { Entry::parse(record) } else { Entry::parse_indexed(record) }
-            },
-        )
+        records.map(move |record| match self.records {
+            Sequence::Packed(_) => Entry::parse(record),
+            Sequence::Tree(tree) => {
+                let entry = Entry::parse_indexed(record);
+                Entry { name: tree.resolve(entry.name), ..entry }
+            }
+        })
     }
 
     pub(crate) fn get(self, index: usize) -> Option<Entry<'s>> {
@@ -303,6 +348,11 @@ impl<'s> Ranking<'s> {
                 .map(Entry::parse)
                 .take_while(|it| it.rank < Some(rank) || it.rank == Some(rank) && it.name < name)
                 .count();
+        }
+        if let Sequence::Tree(tree) = self.records
+            && tree.has_long_names()
+        {
+            return seek_resolved(tree, rank, name, None).saturating_sub(self.start);
         }
         let target = [&[INDEX_TAG], &rank.to_be_bytes()[..], name].concat();
         self.records.seek(&target).0.saturating_sub(self.start)
@@ -346,14 +396,18 @@ impl Editor<'_> {
         }
         if self.collection().is_packed() && !self.fits_packed(place, entry) {
             let entries = self.collection().entries().collect();
-            let records = tree_records(self.collection(), entries);
+            let (records, long_names_bytes) = tree_records(self.collection(), entries);
             self.convert_map(&records);
+            self.count_long_names(long_names_bytes);
             place = self.collection().find(entry.name).place();
         }
         let (collection, mut record) = (self.collection(), RecordBuffer::default());
         let (cursor, replaced_count) = (place.cursor, usize::from(place.exists));
         if !collection.is_packed() {
             entry.encode(&collection.hash_of(entry.name).to_be_bytes(), &mut record);
+            if collection.refers_to(entry.name) && !place.exists {
+                self.count_long_names(entry.name.len());
+            }
             self.splice_at(cursor, replaced_count, record.records());
             return self.update_index(entry.name, place.rank, entry.rank);
         }
@@ -421,8 +475,9 @@ impl Editor<'_> {
             {
                 self.set_kind(ValueKind::ExpiringHash);
             }
-            let records = tree_records(self.collection(), entries);
+            let (records, long_names_bytes) = tree_records(self.collection(), entries);
             self.convert_map(&RecordBuffer::default());
+            self.count_long_names(long_names_bytes);
             return self.splice(0..0, records.records());
         }
         for entry in entries {
@@ -451,6 +506,10 @@ impl Editor<'_> {
         }
     }
 
+    fn count_long_names(&mut self, bytes: usize) {
+        self.tree_mut().expect("only a tree has an index").count_long_names(bytes);
+    }
+
     fn update_index(&mut self, name: &[u8], before: Option<u64>, after: Option<u64>) {
         if before == after {
             return;
@@ -459,27 +518,28 @@ impl Editor<'_> {
             self.set_kind(ValueKind::ExpiringHash);
         }
         let mut buffer = RecordBuffer::with_capacity(2 * (INDEXED_BYTES_MAX + name.len()));
-        before.into_iter().chain(after).for_each(|rank| push_indexed(&mut buffer, rank, name));
+        let (collection, ranks) = (self.collection(), before.into_iter().chain(after));
+        ranks.for_each(|rank| collection.push_indexed(&mut buffer, rank, name));
         let mut records = buffer.records();
         if let Sequence::Tree(tree) = self.records() {
             let mut targets = records.map(|record| PathPrefetch::new(tree, prefix_of(record)));
             PathPrefetch::run_all(&mut [targets.next(), targets.next()]);
         }
         if let Some(old) = before.and_then(|_| records.next()) {
-            let (position, mut following) = self.records().seek(old);
+            let (position, mut following) = self.collection().seek_indexed(old, name);
             if following.next() == Some(old) {
                 self.remove(position..position + 1);
             }
         }
         if let Some(new) = { records }.next() {
-            let position = self.records().seek(new).0;
+            let position = self.collection().seek_indexed(new, name).0;
             self.splice(position..position, records);
         }
     }
 }
 
-/// The records of a tree with these entries, whose names differ.
-fn tree_records(collection: Collection<'_>, entries: Vec<Entry<'_>>) -> RecordBuffer {
+/// The records of a tree with these entries, whose names differ, and the total length of its long names.
+fn tree_records(collection: Collection<'_>, entries: Vec<Entry<'_>>) -> (RecordBuffer, usize) {
     let mut hashed: Vec<_> =
         entries.iter().map(|entry| (collection.hash_of(entry.name), entry)).collect();
     hashed.sort_unstable_by_key(|&(hash, entry)| (hash, entry.name));
@@ -488,8 +548,12 @@ fn tree_records(collection: Collection<'_>, entries: Vec<Entry<'_>>) -> RecordBu
     ranked.sort_unstable();
     let mut records = RecordBuffer::default();
     hashed.into_iter().for_each(|(hash, entry)| entry.encode(&hash.to_be_bytes(), &mut records));
-    ranked.into_iter().for_each(|(rank, name)| push_indexed(&mut records, rank, name));
-    records
+    let mut long_names_bytes = 0;
+    for (rank, name) in ranked {
+        collection.push_indexed(&mut records, rank, name);
+        long_names_bytes += if collection.refers_to(name) { name.len() } else { 0 };
+    }
+    (records, long_names_bytes)
 }
 
 #[cfg(test)]

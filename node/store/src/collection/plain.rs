@@ -1,7 +1,8 @@
 //! The *plain* form of collections, which snapshots and images have: each record is a text after its length in LEB128.
 //!
 //! All releases read and write this form, so it never changes. In memory, a collection has the same number of records
-//! in the same order, but [integers](super::records) are binary, and [streams](crate::types::stream::fields) share names.
+//! in the same order, but [integers](super::records) are binary, [streams](crate::types::stream::fields) share names,
+//! and the index of a [sorted set](super::map) refers to long names.
 
 use std::ops::Range;
 
@@ -12,7 +13,7 @@ use super::records::{RecordBuffer, Records};
 use super::sequence::{COUNT_BYTES, Sequence, packed_records};
 use super::tree::{Subtree, Tree};
 use crate::End;
-use crate::log::codec::{FieldReader, put_bytes};
+use crate::log::codec::{FieldReader, put_bytes, put_count};
 use crate::table::item::ValueKind;
 use crate::types::stream::fields::{SharedNames, put_plain_record};
 
@@ -94,6 +95,12 @@ impl Tree {
         {
             match &self.names {
                 Some(names) => put_plain_record(out, names, &element.text()),
+                None if self.has_long_names() => {
+                    let record = element.text();
+                    let parts = self.plain_parts(&record);
+                    put_count(out, parts[0].len() + parts[1].len());
+                    parts.iter().for_each(|part| out.extend_from_slice(part));
+                }
                 None => put_bytes(out, &element.text()),
             }
             count += 1;
@@ -121,10 +128,11 @@ impl Tree {
     }
 
     /// As [`Self::splice`], with the plain records of a collection of this kind. The kind may change if all records are
-    /// replaced. Returns `None` if the last record is incomplete.
+    /// replaced. `seed` is that of the hashes of names. Returns `None` if the last record is incomplete.
     pub(crate) fn splice_plain(
         &mut self,
         kind: ValueKind,
+        seed: u64,
         range: Range<usize>,
         plain: &[u8],
         removed: &mut Vec<Subtree>,
@@ -138,6 +146,7 @@ impl Tree {
         let records = match kind {
             ValueKind::List => RecordBuffer::of_elements(plain_records(plain)),
             ValueKind::Stream => SharedNames::encode_plain(self, plain_records(plain)),
+            ValueKind::SortedSet => self.encode_sorted_set(plain_records(plain), seed),
             _ => plain_records(plain).collect(),
         };
         match kind {

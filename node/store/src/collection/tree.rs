@@ -17,12 +17,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(crate) use self::prefetch::PathPrefetch;
 use super::cursor::{Cursor, Path};
+use super::map::INDEXED_BYTES_MAX;
 use super::records::Records;
 use crate::table::item::{prefetch_all, size_class};
 use crate::types::stream::fields::SharedNames;
 
 /// A splice splits a leaf with several records above this size. A leaf is searched linearly.
 const LEAF_BYTES_MAX: usize = if cfg!(test) { 48 } else { 640 };
+/// Limit of a leaf with few records.
+const LARGE_LEAF_BYTES_MAX: usize = if cfg!(test) { 128 } else { 4096 };
+/// Average sizes of the records of a [wide](Leaves::Wide) leaf. Beside a longer record, its own node is small.
+const WIDE_RECORD_BYTES: Range<usize> = LEAF_BYTES_MAX * 3 / 10..LEAF_BYTES_MAX;
 const CHILDREN_COUNT_MAX: usize = if cfg!(test) { 4 } else { 32 };
 const _: () = assert!(CHILDREN_COUNT_MAX <= Path::CHILDREN_COUNT_MAX);
 
@@ -34,12 +39,33 @@ const NODE_BYTES: usize = (size_of::<Node>() + 2 * size_of::<usize>()).next_mult
 pub(crate) struct Tree {
     root: Subtree,
     /// Upper bound of the length of a record.
-    record_bytes_max: usize,
+    record_bytes_max: u32,
     /// Upper bound of the bytes by which the [plain](super::plain) form of a record is longer.
-    growth_bytes_max: usize,
+    growth_bytes_max: u32,
+    /// Only in a sorted set: upper bound of the total length of the names that its index refers to.
+    long_names_bytes: usize,
     /// Only a stream has them.
     pub(crate) names: Option<Arc<SharedNames>>,
     lineage: Lineage,
+}
+
+/// The rule for the sizes of leaves after a splice.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Leaves {
+    Narrow,
+    /// Saves memory, but a change copies more: records of a few hundred bytes share larger leaves, and no leaf has
+    /// spare capacity.
+    Wide,
+}
+
+impl Leaves {
+    /// The maximum size of a leaf that has this many records and bytes.
+    #[inline]
+    fn bytes_max(self, count: usize, bytes: usize) -> usize {
+        let Range { start, end } = WIDE_RECORD_BYTES;
+        let is_wide = self == Self::Wide && (count * start..count * end).contains(&bytes);
+        if is_wide { LARGE_LEAF_BYTES_MAX } else { LEAF_BYTES_MAX }
+    }
 }
 
 /// Equal for a tree and its clones, which may share nodes, even after changes. It has no meaning in another process.
@@ -79,7 +105,14 @@ impl Default for Tree {
         static TREES_COUNT: AtomicU64 = AtomicU64::new(0);
         let lineage = Lineage(TREES_COUNT.fetch_add(1, Ordering::Relaxed));
         let root = Subtree::leaf(Records::default());
-        Self { root, record_bytes_max: 0, growth_bytes_max: 0, names: None, lineage }
+        Self {
+            root,
+            record_bytes_max: 0,
+            growth_bytes_max: 0,
+            long_names_bytes: 0,
+            names: None,
+            lineage,
+        }
     }
 }
 
@@ -104,17 +137,31 @@ impl Tree {
 
     /// Upper bound of [`Self::bytes`] if all records were [plain](super::plain).
     pub(crate) fn plain_bytes_max(&self) -> usize {
-        self.bytes() + self.count() * self.growth_bytes_max
+        // The count includes removed names. Each of the others is in the tree once.
+        let long_names_bytes = self.long_names_bytes.min(self.bytes());
+        self.bytes() + self.count() * self.growth_bytes_max as usize + long_names_bytes
     }
 
     /// Upper bound of the length of a plain record.
     pub(crate) fn record_bytes_max(&self) -> usize {
-        self.record_bytes_max + self.growth_bytes_max
+        let indexed_bytes = if self.has_long_names() { INDEXED_BYTES_MAX } else { 0 };
+        self.record_bytes_max as usize + self.growth_bytes_max as usize + indexed_bytes
     }
 
     /// Records that the plain form of a new record is longer by this many bytes.
     pub(crate) fn count_growth(&mut self, bytes: usize) {
-        self.growth_bytes_max = self.growth_bytes_max.max(bytes);
+        self.growth_bytes_max = self.growth_bytes_max.max(bytes.try_into().unwrap_or(u32::MAX));
+    }
+
+    /// Records that the index refers to new names with this total length.
+    pub(super) fn count_long_names(&mut self, bytes: usize) {
+        self.long_names_bytes = self.long_names_bytes.saturating_add(bytes);
+    }
+
+    /// Returns false if the index has no references.
+    #[inline]
+    pub(super) fn has_long_names(&self) -> bool {
+        self.long_names_bytes > 0
     }
 
     #[inline]
@@ -122,7 +169,7 @@ impl Tree {
         let mut bytes_before = new.as_bytes().len();
         while let Some(element) = new.next_element() {
             let bytes = bytes_before - new.as_bytes().len();
-            self.record_bytes_max = self.record_bytes_max.max(bytes);
+            self.record_bytes_max = self.record_bytes_max.max(bytes.try_into().unwrap_or(u32::MAX));
             self.count_growth((1 + element.text_bytes()).saturating_sub(bytes));
             bytes_before -= bytes;
         }
@@ -164,11 +211,12 @@ impl Tree {
         if self.root.is_large_leaf() {
             self.root = Subtree::branch(vec![self.root.clone()]);
         }
-        if !self.root.splice(cursor, count, new, removed) {
+        let leaves = if self.has_long_names() { Leaves::Wide } else { Leaves::Narrow };
+        if !self.root.splice(cursor, count, new, leaves, removed) {
             return;
         }
-        while self.root.is_too_large() {
-            self.root = Subtree::branch(self.root.split());
+        while self.root.is_too_large(leaves) {
+            self.root = Subtree::branch(self.root.split(leaves));
         }
         while let Node::Branch(children) = &*self.root.node {
             self.root = match children.as_slice() {
@@ -253,6 +301,48 @@ impl Tree {
         }
         (position, rest)
     }
+
+    /// As [`Self::seek`], for an order that is expensive to evaluate. `is_below` decides for the records with this
+    /// [prefix](prefix_of).
+    pub(super) fn partition_point(&self, prefix: u64, is_below: impl Fn(&[u8]) -> bool) -> usize {
+        crate::table::visits::add(1);
+        let (mut subtree, mut position) = (&self.root, 0);
+        let mut rest = loop {
+            match &*subtree.node {
+                Node::Leaf(bytes) => break Records::new(bytes, subtree.count),
+                Node::Branch(children) => {
+                    let below = children.partition_point(|it| {
+                        it.prefix < prefix || it.prefix == prefix && is_below(it.first_record())
+                    });
+                    let at = below.saturating_sub(1);
+                    position += children[..at].iter().map(|child| child.count).sum::<usize>();
+                    subtree = &children[at];
+                }
+            }
+        };
+        let mut count = rest.len();
+        while count > 0
+            && let Some((record, after)) = rest.after(count / 2).split_first()
+        {
+            let half = count / 2;
+            if prefix_of(record) < prefix || prefix_of(record) == prefix && is_below(record) {
+                (rest, position, count) = (after, position + half + 1, count - half - 1);
+            } else {
+                count = half;
+            }
+        }
+        position
+    }
+
+    /// In sorted records: visits the leaves that may have a record with one of these [prefixes](prefix_of).
+    pub(super) fn visit_leaves<'t>(
+        &'t self,
+        prefixes: Range<u64>,
+        visit: &mut impl FnMut(Records<'t>),
+    ) {
+        crate::table::visits::add(1);
+        self.root.visit_leaves(&prefixes, visit);
+    }
 }
 
 impl Subtree {
@@ -290,6 +380,19 @@ impl Subtree {
         }
     }
 
+    fn visit_leaves<'t>(&'t self, prefixes: &Range<u64>, visit: &mut impl FnMut(Records<'t>)) {
+        match &*self.node {
+            Node::Leaf(bytes) => visit(Records::new(bytes, self.count)),
+            Node::Branch(children) => {
+                let first = count_lower(children, prefixes.start).saturating_sub(1);
+                let near = children[first..].iter().take_while(|it| it.prefix < prefixes.end);
+                // The prefix of a single record is known without a cache miss.
+                near.filter(|it| it.count > 1 || it.prefix >= prefixes.start)
+                    .for_each(|child| child.visit_leaves(prefixes, visit));
+            }
+        }
+    }
+
     /// Returns true if the [`Self::fill`] of this node may have changed. It may be empty or too large then: the caller
     /// repairs that.
     fn splice(
@@ -297,6 +400,7 @@ impl Subtree {
         cursor: Cursor,
         count: usize,
         new: Records<'_>,
+        leaves: Leaves,
         removed: &mut Vec<Self>,
     ) -> bool {
         let count_before = self.count;
@@ -305,10 +409,10 @@ impl Subtree {
             Node::Leaf(bytes) => {
                 let offsets = cursor.offsets(Records::new(bytes, count_before), count);
                 let is_resized = offsets.len() != new.as_bytes().len();
-                replace_bytes(bytes, offsets, new.as_bytes());
+                replace_bytes(bytes, offsets, new.as_bytes(), leaves);
                 (self.bytes, self.prefix) = (self.node.own_bytes(), self.node.prefix());
-                // Only a leaf with one record may exceed the maximum.
-                return is_resized || count_before == 1;
+                // Only a leaf with one record may exceed the maximum. That of a wide one depends on the count.
+                return is_resized || count_before == 1 || count != new.len();
             }
             Node::Branch(children) => children,
         };
@@ -319,12 +423,14 @@ impl Subtree {
         if count == 0 && child.is_large_leaf() {
             // Beside the record, so that it is not copied.
             children.insert(first + start, Self::leaf(new));
-            repair(children, first + start);
+            repair(children, first + start, leaves);
         } else if end > child_count {
-            remove_front(children, first + 1, end - child_count, removed);
-            children[first].splice(cursor, child_count - start, new, removed);
-            repair(children, first);
-        } else if !(child.splice(cursor, count, new, removed) && repair(children, first)) {
+            remove_front(children, first + 1, end - child_count, leaves, removed);
+            children[first].splice(cursor, child_count - start, new, leaves, removed);
+            repair(children, first, leaves);
+        } else if !(child.splice(cursor, count, new, leaves, removed)
+            && repair(children, first, leaves))
+        {
             // The common case: this node has the same children.
             self.bytes = self.bytes - child_bytes + children[first].bytes;
             self.prefix = children[0].prefix;
@@ -357,41 +463,45 @@ impl Subtree {
     }
 
     /// The size of the node, and its maximum, in bytes or in children.
-    fn fill(&self) -> (usize, usize) {
+    fn fill(&self, leaves: Leaves) -> (usize, usize) {
         match &*self.node {
-            Node::Leaf(bytes) => (bytes.len(), LEAF_BYTES_MAX),
+            Node::Leaf(bytes) => (bytes.len(), leaves.bytes_max(self.count, bytes.len())),
             Node::Branch(children) => (children.len(), CHILDREN_COUNT_MAX),
         }
     }
 
-    fn is_too_large(&self) -> bool {
-        let (size, size_max) = self.fill();
+    fn is_too_large(&self, leaves: Leaves) -> bool {
+        let (size, size_max) = self.fill(leaves);
         size > size_max && self.count > 1
     }
 
     /// Nodes of about equal size that are not too large.
-    fn split(&self) -> Vec<Self> {
-        let (size, size_max) = self.fill();
-        let part_size = size.div_ceil(size.div_ceil(size_max));
+    fn split(&self, leaves: Leaves) -> Vec<Self> {
+        let (size, _) = self.fill(leaves);
+        let part_size = |size_max| size.div_ceil(size.div_ceil(size_max));
         let bytes = match &*self.node {
             Node::Leaf(bytes) => bytes,
             Node::Branch(children) => {
                 return children
-                    .chunks(part_size)
+                    .chunks(part_size(CHILDREN_COUNT_MAX))
                     .map(|part| Self::branch(part.to_vec()))
                     .collect();
             }
         };
         let (mut parts, mut rest) = (Vec::new(), Records::new(bytes, self.count));
+        let [narrow_size, wide_size] = [LEAF_BYTES_MAX, LARGE_LEAF_BYTES_MAX].map(part_size);
         while rest.len() > 0 {
             let start = rest;
             let length_until = |rest: Records<'_>| start.as_bytes().len() - rest.as_bytes().len();
             rest.next();
-            while rest.len() > 0
-                && length_until(rest) < part_size
-                && length_until(rest.after(1)) <= size_max
-            {
-                rest.next();
+            while rest.len() > 0 {
+                let longer = rest.after(1);
+                let size_max = leaves.bytes_max(start.len() - longer.len(), length_until(longer));
+                let part_size = if size_max == LEAF_BYTES_MAX { narrow_size } else { wide_size };
+                if length_until(rest) >= part_size || length_until(longer) > size_max {
+                    break;
+                }
+                rest = longer;
             }
             let part = &start.as_bytes()[..length_until(rest)];
             parts.push(Self::leaf(Records::new(part, start.len() - rest.len())));
@@ -494,6 +604,7 @@ fn remove_front(
     children: &mut Vec<Subtree>,
     first: usize,
     mut count: usize,
+    leaves: Leaves,
     removed: &mut Vec<Subtree>,
 ) {
     let mut end = first;
@@ -502,28 +613,35 @@ fn remove_front(
     }
     removed.extend(children.drain(first..end));
     if count > 0 {
-        children[first].splice(Cursor::at(0), count, Records::default(), removed);
+        children[first].splice(Cursor::at(0), count, Records::default(), leaves, removed);
         // A large leaf was split, or must be. A merge would move the records of the previous child.
-        if children[first].is_too_large() {
-            repair(children, first);
+        if children[first].is_too_large(leaves) {
+            repair(children, first, leaves);
         }
     }
 }
 
 /// Removes a child if it is empty, splits it if it is too large, and merges it with a sibling if it is small and both
 /// fit into one node. Returns true if it has done so.
-fn repair(children: &mut Vec<Subtree>, at: usize) -> bool {
+fn repair(children: &mut Vec<Subtree>, at: usize, leaves: Leaves) -> bool {
     let child = &children[at];
-    let (size, size_max) = child.fill();
+    let (size, size_max) = child.fill(leaves);
     if child.count == 0 {
         children.remove(at);
-    } else if child.is_too_large() {
-        let parts = child.split();
+    } else if child.is_too_large(leaves) {
+        let parts = child.split(leaves);
         children.reserve_exact(parts.len() - 1);
         children.splice(at..=at, parts);
     } else if size <= size_max / 4 {
         let fits = |other: usize| {
-            children.get(other).is_some_and(|it| it.fill().0 + size <= size_max * 3 / 4)
+            children.get(other).is_some_and(|it| {
+                let merged_size = it.fill(leaves).0 + size;
+                let size_max = match *it.node {
+                    Node::Leaf(_) => leaves.bytes_max(it.count + child.count, merged_size),
+                    Node::Branch(_) => size_max,
+                };
+                merged_size <= size_max * 3 / 4
+            })
         };
         let Some(other) = [at.wrapping_sub(1), at + 1].into_iter().find(|&other| fits(other))
         else {
@@ -539,9 +657,13 @@ fn repair(children: &mut Vec<Subtree>, at: usize) -> bool {
 }
 
 /// Keeps the capacity at a size class near the length.
-fn replace_bytes(bytes: &mut Vec<u8>, range: Range<usize>, new: &[u8]) {
+fn replace_bytes(bytes: &mut Vec<u8>, range: Range<usize>, new: &[u8], leaves: Leaves) {
     let (length_before, length) = (bytes.len(), bytes.len() - range.len() + new.len());
-    if !(length..=2 * length + LEAF_BYTES_MAX / 4).contains(&bytes.capacity()) {
+    let capacity_max = match leaves {
+        Leaves::Narrow => 2 * length + LEAF_BYTES_MAX / 4,
+        Leaves::Wide => size_class(length),
+    };
+    if !(length..=capacity_max).contains(&bytes.capacity()) {
         // Faster than a reallocation, which has to find the size class and to copy, too.
         *bytes =
             concatenate(&[&bytes[..range.start], new, &bytes[range.end..]], size_class(length));

@@ -84,7 +84,7 @@ impl Writer<'_> {
             self.remove(key_slot);
             return Ok(Reply::Ok);
         }
-        let item = decode_item(&mut FieldReader(image), Some(key)).ok();
+        let item = decode_item(&mut FieldReader(image), Some(key), self.seed).ok();
         let item = item.filter(|item| item.tree().is_none_or(|tree| tree.count() > 0));
         let mut item = item.ok_or(CorruptEntry("invalid image of a key"))?;
         // The value was valid before this entry. A later step of the entry may invalidate one of its tags.

@@ -153,7 +153,8 @@ impl MovedValue {
     /// Returns true if every replica can apply this image. Another one would stop them.
     #[must_use]
     pub fn is_image(bytes: &[u8]) -> bool {
-        decode_item(&mut FieldReader(bytes), None)
+        // The validity does not depend on the seed.
+        decode_item(&mut FieldReader(bytes), None, 0)
             .is_ok_and(|item| item.tree().is_none_or(|tree| tree.count() > 0))
     }
 }

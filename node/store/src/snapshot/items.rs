@@ -62,10 +62,11 @@ pub(crate) fn encode_string_head(parts: ItemParts<'_>, value_len: usize) -> Vec<
     out
 }
 
-/// Decodes an item. It gets `new_key`, if there is one.
+/// Decodes an item. It gets `new_key`, if there is one. `seed` is that of the hashes of names.
 pub(crate) fn decode_item(
     fields: &mut FieldReader<'_>,
     new_key: Option<&[u8]>,
+    seed: u64,
 ) -> Result<Item, CorruptSnapshot> {
     let flags = fields.byte()?;
     let kind = ValueKind::from_code(flags >> KIND_SHIFT).filter(|_| flags & FLAG_UNUSED == 0);
@@ -92,7 +93,7 @@ pub(crate) fn decode_item(
     if flags & FLAG_TREE != 0 {
         let mut tree = Tree::default();
         let is_possible = kind.is_collection() && kind != ValueKind::IntegerSet;
-        let decoded = tree.splice_plain(kind, 0..0, value, &mut Vec::new());
+        let decoded = tree.splice_plain(kind, seed, 0..0, value, &mut Vec::new());
         decoded.filter(|()| is_possible).ok_or(CorruptSnapshot("invalid records"))?;
         return Ok(Item::new(ItemParts {
             value: ItemValue::Plain(&[]),

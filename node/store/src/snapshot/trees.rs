@@ -274,7 +274,7 @@ impl ReceivedTrees {
                 let end = start.checked_add(removed_count).filter(|&end| end <= tree.count());
                 let end = end.ok_or(CorruptSnapshot("splice beyond the last record"))?;
                 let mut removed = Vec::new();
-                tree.splice_plain(kind, start..end, fields.bytes()?, &mut removed)
+                tree.splice_plain(kind, table.seed(), start..end, fields.bytes()?, &mut removed)
                     .ok_or(CorruptSnapshot("invalid records"))?;
                 table.discard(removed);
             }

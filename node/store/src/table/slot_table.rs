@@ -218,6 +218,10 @@ impl SlotTable {
         }
     }
 
+    pub(crate) const fn seed(&self) -> u64 {
+        self.seed
+    }
+
     pub(crate) fn hash_of(&self, key: &[u8]) -> KeyHash {
         KeyHash::new(key, self.seed)
     }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{LEAF_BYTES_MAX, Node, Subtree, Tree, locate};
+use super::{LARGE_LEAF_BYTES_MAX, LEAF_BYTES_MAX, Leaves, Node, Subtree, Tree, locate};
 use crate::End;
 use crate::collection::cursor::Cursor;
 use crate::collection::records::Records;
@@ -13,7 +13,6 @@ use crate::table::item::size_class;
 
 /// A leaf with fewer records may exceed [`LEAF_BYTES_MAX`], up to [`LARGE_LEAF_BYTES_MAX`].
 const FEW_RECORDS_COUNT: usize = if cfg!(test) { 3 } else { 32 };
-const LARGE_LEAF_BYTES_MAX: usize = if cfg!(test) { 128 } else { 4096 };
 /// Limits the search for the last one of very short records.
 const RECORDS_COUNT_MAX: usize = if cfg!(test) { 20 } else { 256 };
 
@@ -63,8 +62,8 @@ impl Tree {
         if !siblings.is_empty() {
             siblings.insert(0, self.root.clone());
             self.root = Subtree::branch(siblings);
-            while self.root.is_too_large() {
-                self.root = Subtree::branch(self.root.split());
+            while self.root.is_too_large(Leaves::Narrow) {
+                self.root = Subtree::branch(self.root.split(Leaves::Narrow));
             }
         }
     }
@@ -78,7 +77,7 @@ impl Subtree {
             let is_at_end = position == 0 || position == self.count;
             let is_small = bytes.len() + new.as_bytes().len() <= LEAF_BYTES_MAX;
             if (is_at_end || is_small) && Fill::of(old).has_room_for(new) {
-                self.splice(Cursor::at(position), 0, new, &mut Vec::new());
+                self.splice(Cursor::at(position), 0, new, Leaves::Narrow, &mut Vec::new());
                 return Vec::new();
             }
             let parts = self.leaves_with(old, position, new);
@@ -99,7 +98,11 @@ impl Subtree {
         children.reserve_exact(siblings.len());
         children.splice(at + 1..at + 1, siblings);
         self.bytes = self.node.own_bytes() + self.node.children_bytes();
-        if self.is_too_large() { self.replace_by_first(self.split()) } else { Vec::new() }
+        if self.is_too_large(Leaves::Narrow) {
+            self.replace_by_first(self.split(Leaves::Narrow))
+        } else {
+            Vec::new()
+        }
     }
 
     fn replace_by_first(&mut self, mut parts: Vec<Self>) -> Vec<Self> {

@@ -15,10 +15,10 @@ fn contents(tree: &Tree) -> Vec<Vec<u8>> {
 }
 
 /// Checks the summaries and sizes of all nodes. Returns the height.
-fn check(subtree: &Subtree) -> usize {
-    assert!(!subtree.is_too_large());
+fn check(subtree: &Subtree, leaves: Leaves) -> usize {
+    assert!(!subtree.is_too_large(leaves));
     if let Node::Branch(children) = &*subtree.node {
-        children.iter().for_each(|child| _ = check(child));
+        children.iter().for_each(|child| _ = check(child, leaves));
     }
     check_summaries(subtree)
 }
@@ -33,7 +33,7 @@ fn check_summaries(subtree: &Subtree) -> usize {
             1
         }
         Node::Branch(children) => {
-            assert!(!subtree.is_too_large());
+            assert!(!subtree.is_too_large(Leaves::Narrow));
             assert!(children.iter().all(|child| child.count > 0));
             assert_eq!(children.iter().map(|child| child.count).sum::<usize>(), subtree.count);
             let heights: Vec<_> = children.iter().map(check_summaries).collect();
@@ -51,8 +51,10 @@ proptest! {
     #[test]
     fn splices_act_as_on_a_vector_and_leave_clones_unchanged(
         edits in vec((any::<usize>(), prop_oneof![0..3_usize, 0..150_usize], vec(record(), 0..60)), 1..40),
+        is_wide: bool,
     ) {
         let (mut tree, mut model) = (Tree::default(), Vec::new());
+        tree.count_long_names(is_wide.into());
         for (start, count, new) in edits {
             let (old, old_model) = (tree.clone(), model.clone());
             let start = start % (model.len() + 1);
@@ -64,7 +66,7 @@ proptest! {
                 record[kept_bytes..].fill(count as u8);
                 tree.overwrite_end(Cursor::at(start), &record[kept_bytes..]);
             }
-            check(&tree.root);
+            check(&tree.root, if is_wide { Leaves::Wide } else { Leaves::Narrow });
             prop_assert_eq!(&contents(&tree), &model);
             prop_assert_eq!(&contents(&old), &old_model);
             let backwards = Sequence::Tree(&tree).iter(start / 2..start, End::Back);
@@ -110,6 +112,7 @@ proptest! {
         for target in targets.iter().chain(&model) {
             let (position, rest) = Sequence::Tree(&tree).seek(target);
             prop_assert_eq!(position, model.partition_point(|record| record < target));
+            prop_assert_eq!(position, tree.partition_point(prefix_of(target), |it| it < &target[..]));
             prop_assert!(rest.take(9).eq(model[position..].iter().take(9)));
         }
     }
@@ -154,7 +157,7 @@ fn a_large_record_that_is_replaced_by_several_of_the_same_total_size_is_split() 
     assert_eq!(old.records().as_bytes().len(), new.records().as_bytes().len());
     let mut tree = Tree::new(old.records());
     tree.splice(0..1, new.records(), &mut Vec::new());
-    check(&tree.root);
+    check(&tree.root, Leaves::Narrow);
 }
 
 #[test]
