@@ -29,7 +29,7 @@ table! { Module "hoard.";
     tag "key [tag [tag ...]]" [Write DenyOom Fast] [RW update] "1.0.0" "Replaces the tags of a key of any type";
     invalidate "TAG tag [tag ...]|PREFIX prefix" [Write]
         "1.0.0" "Invalidates all entries with a tag, or removes all keys with a prefix"
-        complexity "TAG: O(n) in the number of slots. PREFIX: O(n) in the number of all keys"
+        complexity "TAG: O(n) in the number of slots with that tag or with loads. PREFIX: O(n) in the number of all keys"
         tips request_policy:all_shards;
     inspect "key" [Readonly] [RO access]
         "1.0.0" "Returns the type, size, time to live and location of a key, or why it was removed"
