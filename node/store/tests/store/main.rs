@@ -17,6 +17,7 @@ mod hit_ratio;
 mod lex;
 mod load_model;
 mod loads;
+mod long_members;
 mod long_values;
 mod many_keys;
 mod partition;
