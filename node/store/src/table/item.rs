@@ -738,6 +738,19 @@ mod tests {
     }
 
     #[test]
+    fn a_long_value_is_shared_until_it_changes_and_saves_no_bytes() {
+        let value = vec![7; 300_000];
+        let mut item = Item::new(parts(b"key", &value, None));
+        let copy = Item::new(item.parts());
+        assert_eq!(item.uncompressed_value().as_ptr(), copy.uncompressed_value().as_ptr());
+        assert_eq!((item.saved_bytes(), item.expanded_bytes()), (0, item.bytes()));
+        item.write_bytes(0, b"x");
+        check(&copy, parts(b"key", &value, None));
+        item.splice_value(1..300_000, b"y");
+        check(&item, parts(b"key", b"xy", None));
+    }
+
+    #[test]
     fn a_short_item_has_a_header_of_eight_bytes() {
         assert_eq!(Item::new(parts(&[b'k'; 16], &[b'v'; 32], None)).bytes(), 56);
     }

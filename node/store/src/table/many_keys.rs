@@ -45,10 +45,10 @@ impl<'s> Reader<'s> {
         self.find_each(keys, |item, hash| {
             self.count_read(keys[values.len()], hash, item);
             let item = item.inspect(|item| self.touch(item, hash));
-            compressed.extend(item.filter(|it| it.needs_expansion()).map(|it| (values.len(), it)));
-            let value = item
-                .filter(|it| it.kind().is_string() && !it.needs_expansion())
-                .map(Item::uncompressed_value);
+            let string = item.filter(|it| it.kind().is_string());
+            compressed
+                .extend(string.filter(|it| it.needs_expansion()).map(|it| (values.len(), it)));
+            let value = string.filter(|it| !it.needs_expansion()).map(Item::uncompressed_value);
             // For the encoding of the reply: the end of a value may be beyond the lines that are loaded.
             let value = value.inspect(|value| prefetch(*value));
             values.push(value.map_or(Reply::Nil, |value| Reply::Bulk(Cow::Borrowed(value))));

@@ -180,7 +180,7 @@ fn reads(offset: usize, item: &[u8]) -> Vec<Read<'_>> {
     let bits = BitRange { first: 8 * first - 3, last: Some(8 * first + 1001), unit: BitUnit::Bit };
     let tail = BitRange { first, ..BitRange::ALL };
     let mut reads = vec![
-        Read::GetMany { keys: vec![KEY, OTHER] },
+        Read::GetMany { keys: vec![KEY, OTHER, FILTER] },
         Read::Length { key },
         Read::GetRange { key, first: first - 70, last: first + 5000 },
         Read::GetBit { key, offset: offset as u64 * 8 + 3 },

@@ -128,6 +128,9 @@ impl Item {
     /// Memory that compression saves. Only a test makes it negative.
     #[cold]
     pub(crate) fn saved_bytes(&self) -> isize {
+        if !self.is_compressed() {
+            return 0;
+        }
         item_class(self.expanded_bytes_used()).cast_signed()
             - item_class(self.bytes_used()).cast_signed()
     }
