@@ -47,6 +47,8 @@ class Target:
     endpoint: Endpoint
     # On the cluster port: episodes use only the slots that the node leads.
     is_routed: bool = False
+    # Then most episodes have no hash tags, like programs for a single Redis.
+    is_unsharded: bool = False
 
 
 def with_resp3(endpoint: Endpoint) -> Endpoint:
@@ -122,7 +124,9 @@ class Load:
 
         def commands(own: Sequence[str]) -> Iterator[Commands]:
             for episode in episodes:
-                yield episode(Scope(self.random, self.random.choice(own), self.random.choice(sizes), target.is_routed))
+                tag, size = self.random.choice(own), self.random.choice(sizes)
+                spans_slots = target.is_unsharded and self.random.random() < 0.7
+                yield episode(Scope(self.random, tag, size, target.is_routed, spans_slots))
 
         with ExitStack() as stack:
             clients = {}

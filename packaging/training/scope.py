@@ -33,6 +33,8 @@ class Scope:
     size: int
     # True on the cluster port, where all keys of a command must be in one slot.
     needs_one_slot: bool
+    # True if the episode's own keys are in different slots, which needs an unsharded database.
+    spans_slots: bool = False
 
     @property
     def size_bytes(self) -> int:
@@ -46,7 +48,8 @@ class Scope:
         return options[self.below(len(options))]
 
     def keys(self, kind: str, count: int) -> list[str]:
-        return [f"{kind}:{{{self.tag}}}:{number}" for number in range(count)]
+        tag = self.tag if self.spans_slots else f"{{{self.tag}}}"
+        return [f"{kind}:{tag}:{number}" for number in range(count)]
 
     def shared_key(self, kind: str) -> str:
         """A key that other clients use, too. Few of these get most requests."""

@@ -62,8 +62,8 @@ def one_node(run: Run) -> None:
         load = Load(cluster, run.random, run.scale)
         endpoint = Endpoint(cluster.nodes[0].any_key_port)
         prepare(load, [endpoint])
-        load.applications(Target(endpoint), 4)
-        load.families(Target(endpoint), 4)
+        load.applications(Target(endpoint, is_unsharded=True), 4)
+        load.families(Target(endpoint, is_unsharded=True), 4)
         load.conversations(endpoint, endpoint, 2)
         call(endpoint, "KEYS page:1*", "HOARD.TOPKEYS", "SET moved 1", "MOVE moved 1", "FLUSHDB", "FLUSHALL")
         check_coverage(load, endpoint)
@@ -120,8 +120,8 @@ def three_nodes(run: Run) -> None:
         leader, follower, other = load.retry(lambda: by_role(cluster))
         load.run(Target(leader), SINGLE, [application_episodes.writes] * load.scaled(700), SMALL)
         for target, amount in (
-            (Target(leader), 1),
-            (Target(follower), 0.5),
+            (Target(leader, is_unsharded=True), 1),
+            (Target(follower, is_unsharded=True), 0.5),
             (Target(sharded[0]), 0.4),
             *((Target(Endpoint(node.cluster_port), is_routed=True), 0.15) for node in cluster.nodes),
         ):
