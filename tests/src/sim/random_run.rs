@@ -13,6 +13,7 @@ mod faults;
 mod few_copies;
 mod lasting;
 mod load;
+mod long_values;
 mod pipelines;
 mod plan;
 mod removals;
@@ -153,6 +154,7 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     let transactions = workloads.has_transactions.then(|| run.start_transactions(&mut running));
     let rows = workloads.has_rows.then(|| run.start_row_clients(seed));
     let renewals = workloads.has_renewals.then(|| run.start_renewals(seed));
+    let long_values = workloads.has_long_values.then(|| run.start_long_values(seed));
     if run.plan.starts_with_one {
         run.isolate_bootstrap_node();
     }
@@ -170,7 +172,10 @@ pub fn run_random(seed: u64, preset: &str) -> RandomRunResult {
     for client in &running {
         run.cluster.wait_task(client);
     }
-    let counts = renewals.map(|task| run.cluster.wait_task(&task)).unwrap_or_default();
+    let mut counts = renewals.map(|task| run.cluster.wait_task(&task)).unwrap_or_default();
+    if let Some(task) = long_values {
+        counts.add_many("long values edited", run.cluster.wait_task(&task));
+    }
     if run.shared.pushes_count.get() > 0 {
         run.cluster.count("runs with invalidations pushed to clients");
     }

@@ -136,6 +136,7 @@ const PLANNED: &[&str] = &[
     "overlap: seals",
     "renewals in time",
     "renewals too late",
+    "long values edited",
 ];
 
 /// The kinds of work beside log entries in flight. Failures occur at changes of the leader. Seals are planned

@@ -31,6 +31,8 @@ pub(super) struct Workloads {
     pub(super) has_deadlines: bool,
     /// Clients that extend a deadline at the last moment.
     pub(super) has_renewals: bool,
+    /// A client that edits long strings and long members, and invalidates them.
+    pub(super) has_long_values: bool,
     pub(super) has_near_reads: bool,
     pub(super) has_tracking: bool,
     pub(super) flush: Option<Flush>,
@@ -196,6 +198,7 @@ impl Workloads {
             has_rows: settings.one_in("rows", 3),
             has_deadlines: settings.one_in("deadlines", 3),
             has_renewals: settings.one_in("renewals", 2),
+            has_long_values: settings.one_in("long-values", 4),
             has_near_reads: settings.one_in("near-reads", 3),
             has_tracking: settings.one_in("tracking", 2),
             flush: settings.draw("flush", &flushes),
