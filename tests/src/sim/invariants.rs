@@ -97,7 +97,7 @@ fn invariants() -> Vec<Box<dyn Invariant>> {
         Box::new(replica_ids::ReplicaIds::default()),
         Box::new(no_premature_drop::PrematureDrops::default()),
         Box::new(reshapes::Reshapes::default()),
-        Box::new(slices::Slices),
+        Box::new(slices::Slices::default()),
     ]
 }
 
