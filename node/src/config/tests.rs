@@ -165,7 +165,7 @@ fn each_name_is_declared_once_and_each_unused_default_is_valid() {
     for name in declared.chain(unused_directives().map(|it| it.0)) {
         assert!(seen.insert(name), "{name}");
     }
-    for (name, default) in RuntimeConfig::new(&Config::default()).unused.all() {
+    for (name, default) in RuntimeConfig::new(&Config::default()).unused.matching(&|_| true) {
         assert_eq!(Config::check_initial_setting(name, &default), Some(Ok(())), "{name}");
     }
 }

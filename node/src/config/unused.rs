@@ -4,6 +4,7 @@
 mod list;
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use parking_lot::Mutex;
 
@@ -21,10 +22,23 @@ struct Group {
     is_fixed: bool,
     /// The name followed by its aliases, the default, and the values for `CONFIG SET`. With an empty default, `CONFIG GET`
     /// omits the setting until it is set.
-    accepted: &'static [(&'static str, &'static str, Values)],
+    accepted: &'static [Accepted],
     /// The names that `CONFIG SET` refuses, separated by spaces.
     refused: &'static str,
 }
+
+type Accepted = (&'static str, &'static str, Values);
+
+/// Each name and alias with its group. `None`: `CONFIG SET` refuses it.
+static BY_NAME: LazyLock<BTreeMap<&str, (&Group, Option<&Accepted>)>> = LazyLock::new(|| {
+    let names = |group: &'static Group| {
+        let accepted = group.accepted.iter().map(|it| (it.0, Some(it)));
+        accepted.chain([(group.refused, None)]).flat_map(move |(names, accepted)| {
+            names.split_whitespace().map(move |name| (name, (group, accepted)))
+        })
+    };
+    GROUPS.iter().flat_map(names).collect()
+});
 
 /// The values that `CONFIG SET` accepts.
 #[derive(Clone, Copy)]
@@ -74,15 +88,12 @@ pub(crate) struct UnusedSetting {
 impl UnusedSetting {
     /// Parses a value for the setting with this lower-case name. `None`: it is none of these.
     pub(crate) fn parse(name: &str, text: &[u8]) -> Option<Result<Self, SettingError>> {
-        let is_in = |names: &str| names.split_whitespace().any(|it| it == name);
-        GROUPS.iter().find_map(|group| {
-            if is_in(group.refused) {
-                return Some(Err(SettingError::NoEffect(group.reason)));
-            }
-            let &(names, default, values) = group.accepted.iter().find(|it| is_in(it.0))?;
-            let shown = |value| if group.is_fixed { default.to_owned() } else { value };
-            Some(values.parse(text, group.reason).map(|it| Self { names, shown: shown(it) }))
-        })
+        let &(group, accepted) = BY_NAME.get(name)?;
+        let Some(&(names, default, values)) = accepted else {
+            return Some(Err(SettingError::NoEffect(group.reason)));
+        };
+        let shown = |value| if group.is_fixed { default.to_owned() } else { value };
+        Some(values.parse(text, group.reason).map(|it| Self { names, shown: shown(it) }))
     }
 }
 
@@ -95,16 +106,14 @@ impl UnusedValues {
         self.0.lock().insert(setting.names, setting.shown);
     }
 
-    /// The names and values for `CONFIG GET`, in alphabetical order.
-    pub(crate) fn all(&self) -> BTreeMap<&'static str, String> {
+    /// The wanted names and their values for `CONFIG GET`, in alphabetical order.
+    pub(crate) fn matching(&self, is_wanted: &dyn Fn(&str) -> bool) -> Vec<(&'static str, String)> {
         let stored = self.0.lock();
-        let mut all = BTreeMap::new();
-        for &(names, default, _) in GROUPS.iter().flat_map(|it| it.accepted) {
+        let wanted = BY_NAME.iter().filter_map(|(&name, &(_, accepted))| {
+            let &(names, default, _) = accepted.filter(|_| is_wanted(name))?;
             let default = Some(default).filter(|it| !it.is_empty());
-            if let Some(value) = stored.get(names).map(String::as_str).or(default) {
-                all.extend(names.split(' ').map(|name| (name, value.to_owned())));
-            }
-        }
-        all
+            Some((name, stored.get(names).map(String::as_str).or(default)?.to_owned()))
+        });
+        wanted.collect()
     }
 }

@@ -162,8 +162,7 @@ impl ConnectionState {
     }
 
     fn put_settings(&self, patterns: &[Glob<'_>], reply: &mut Encoder<'_>) {
-        let mut settings = settings(&self.core, self.origin);
-        settings.retain(|(name, _)| matches_any(name, patterns));
+        let mut settings = settings(&self.core, self.origin, &|name| matches_any(name, patterns));
         if self.core.shared.config.data_dir.is_none() {
             settings.retain(|(name, _)| !["appendfsync", "dir"].contains(name));
         }
@@ -216,7 +215,6 @@ impl ConnectionState {
     /// Parses all settings, or returns the error of one of them. A setting that cannot be changed is accepted
     /// if it has the given value already.
     fn parse_settings(&self, pairs: &[(&[u8], &[u8])]) -> Result<Changes, String> {
-        let known = settings(&self.core, self.origin);
         let mut parsed = Changes::default();
         for &(name, value) in pairs {
             let original = String::from_utf8_lossy(name);
@@ -225,8 +223,8 @@ impl ConnectionState {
                 parsed.cluster.push(setting.map_err(|error| failure(&name, error))?);
                 continue;
             }
-            let current = known.iter().find(|it| it.0 == name).map(|it| it.1.as_bytes());
-            let is_unchanged = current.is_some_and(|it| is_same_value(it, value));
+            let current = || settings(&self.core, self.origin, &|it| it == name).into_iter().next();
+            let is_unchanged = || current().is_some_and(|it| is_same_value(it.1.as_bytes(), value));
             match parse_change(&self.core, &name, value) {
                 Some(Ok(_)) if name == "maxmemory-policy" => {
                     parsed.policy = String::from_utf8_lossy(value).parse().ok();
@@ -235,9 +233,9 @@ impl ConnectionState {
                     parsed.lower_limit = Some(change);
                 }
                 Some(Ok(change)) => parsed.local.push(change),
-                None | Some(Err(SettingError::NoEffect(_))) if is_unchanged => {}
+                None | Some(Err(SettingError::NoEffect(_))) if is_unchanged() => {}
                 Some(Err(error)) => return Err(failure(&name, error)),
-                None if current.is_some() => return Err(failure(&name, immutable_reason(&name))),
+                None if current().is_some() => return Err(failure(&name, immutable_reason(&name))),
                 None => {
                     let shown: String = original.chars().take(128).collect();
                     return Err(format!(
@@ -329,8 +327,12 @@ fn immutable_reason(name: &str) -> String {
     reason.to_owned()
 }
 
-/// All settings under their names in Redis, with the values that apply to this node.
-fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)> {
+/// The wanted settings under their names in Redis, with the values that apply to this node.
+fn settings(
+    core: &ServerContext,
+    origin: Origin,
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> Vec<(&'static str, String)> {
     let live = &core.shared.settings;
     let mut all = descriptions(core, origin);
     all.extend(addresses(core, origin));
@@ -339,16 +341,23 @@ fn settings(core: &ServerContext, origin: Origin) -> Vec<(&'static str, String)>
     all.extend(config::parameters().map(|(name, it)| (name, (it.get)(live))));
     all.extend(DELEGATED.iter().map(|it| (it.name, (it.get)(core))));
     all.extend(absent_protections(&core.shared.config));
-    add_declared(core, &mut all);
+    add_declared(core, &mut all, is_wanted);
+    all.retain(|&(name, _)| is_wanted(name));
     all.sort_by_key(|&(name, _)| sort_key(name));
-    all.extend(live.unused.all());
+    all.extend(live.unused.matching(is_wanted));
     all
 }
 
 /// Adds the missing names of the settings with a flag. A value that the list has under another name is the current one.
-fn add_declared(core: &ServerContext, all: &mut Vec<(&'static str, String)>) {
+fn add_declared(
+    core: &ServerContext,
+    all: &mut Vec<(&'static str, String)>,
+    is_wanted: &dyn Fn(&str) -> bool,
+) {
     let cluster = core.shared.cluster_map.newest().map(|map| Config::of_cluster(&map));
-    for setting in SETTINGS.iter().filter(|it| it.kind() != TextKind::Secret) {
+    for setting in
+        SETTINGS.iter().filter(|it| it.kind() != TextKind::Secret && it.names().any(is_wanted))
+    {
         let source = cluster.as_ref().filter(|_| !matches!(setting.scope, Scope::Node));
         let value = match all.iter().position(|it| setting.names().any(|name| name == it.0)) {
             Some(index) => all.swap_remove(index).1,
