@@ -7,8 +7,8 @@ mod defrag;
 mod persistence;
 
 use std::fmt::Display;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 
 use scatterhoard_api::compression_ratio;
 use scatterhoard_ring::Database;
@@ -21,7 +21,7 @@ use crate::admin::context::AdminContext;
 use crate::admin::partitioning::visible_generation;
 use crate::admin::roles::{self, Address, Masters, Role};
 use crate::clock::WallClock as _;
-use crate::control::memory_usage::{MemoryUsage, read_proc_bytes};
+use crate::control::memory_usage::{MemoryUsage, read_proc, read_proc_bytes};
 use crate::origin::Origin;
 use crate::partition::Partition;
 use crate::shared::VERSION;
@@ -491,15 +491,17 @@ fn human_bytes(bytes: u64) -> String {
     }
 }
 
-/// Memory of the machine.
+/// Memory of the machine, at the first call.
 fn system_bytes() -> Option<u64> {
-    read_proc_bytes("/proc/meminfo", "MemTotal:")
+    static BYTES: LazyLock<Option<u64>> =
+        LazyLock::new(|| read_proc_bytes("/proc/meminfo", "MemTotal:"));
+    *BYTES
 }
 
 /// User and system processor time of the process, in seconds. Linux, proc(5): fields 14 and 15 of `stat`, in
 /// hundredths of a second, because `USER_HZ` is 100 for programs.
 fn cpu_secs() -> Option<(f64, f64)> {
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    let stat = read_proc("/proc/self/stat")?;
     // The second field is a name in parentheses that may contain spaces.
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let mut secs = || Some(fields.next()?.parse::<u64>().ok()? as f64 / 100.0);

@@ -1,5 +1,8 @@
 //! Memory use of the process.
 
+use std::fs::File;
+use std::io::Read as _;
+
 use crate::control::context::ControlContext;
 use crate::partition::defrag::AllocatorUsage;
 
@@ -95,9 +98,16 @@ fn resident_bytes() -> Option<u64> {
     read_proc_bytes("/proc/self/status", "VmRSS:")
 }
 
+/// A file in `/proc`. These report no size, so `fs::read_to_string` would ask for it, and then begin with short reads.
+pub(crate) fn read_proc(file: &str) -> Option<String> {
+    let mut text = String::with_capacity(4096);
+    File::open(file).ok()?.take(u64::MAX).read_to_string(&mut text).ok()?;
+    Some(text)
+}
+
 /// Linux, proc(5): these files use KiB, whatever the page size.
 pub(crate) fn read_proc_bytes(file: &str, field: &str) -> Option<u64> {
-    let text = std::fs::read_to_string(file).ok()?;
+    let text = read_proc(file)?;
     let line = text.lines().find_map(|line| line.strip_prefix(field))?;
     Some(line.split_whitespace().next()?.parse::<u64>().ok()? * 1024)
 }

@@ -168,10 +168,11 @@ impl CommandStats {
             usec: counters.usec.load(Ordering::Relaxed),
             buckets: std::array::from_fn(|at| counters.buckets[at].load(Ordering::Relaxed)),
         };
-        let counts = self.counters.iter().map(count);
-        counts
-            .filter(|count| count.calls + count.script_calls + count.rejected + count.failed > 0)
-            .collect()
+        let is_called = |it: &&CommandCounters| {
+            let others = [&it.script_calls, &it.rejected, &it.failed];
+            it.calls() > 0 || others.iter().any(|count| count.load(Ordering::Relaxed) > 0)
+        };
+        self.counters.iter().filter(is_called).map(count).collect()
     }
 
     pub(super) fn reset(&self) {

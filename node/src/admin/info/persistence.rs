@@ -1,5 +1,8 @@
 //! `INFO persistence`: the files of this node, in the terms of Redis. A data file is both snapshot and log.
 
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
 use scatterhoard_ring::GroupId;
 
 use super::Lines;
@@ -76,8 +79,10 @@ fn loading(core: &AdminContext, loads: &[LoadProgress], lines: &mut Lines) {
 
 /// Number of write commands that clients and scripts on this node have executed without an error.
 fn writes_count(core: &AdminContext) -> u64 {
-    let is_write =
-        |name| scatterhoard_command::commands().any(|it| it.is_write() && it.name == name);
-    let writes = core.shared.stats.commands().into_iter().filter(|count| is_write(count.name));
+    static WRITES: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
+        scatterhoard_command::commands().filter(|it| it.is_write()).map(|it| it.name).collect()
+    });
+    let writes =
+        core.shared.stats.commands().into_iter().filter(|count| WRITES.contains(count.name));
     writes.map(|count| (count.calls + count.script_calls).saturating_sub(count.failed)).sum()
 }
