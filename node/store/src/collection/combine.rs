@@ -6,6 +6,8 @@ use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
 use std::slice;
 
+use hashbrown::HashTable;
+
 use super::Collection;
 use super::element::Text;
 use super::hash_order::MemberLookup;
@@ -19,6 +21,7 @@ use crate::operation::description::{
 use crate::operation::keys::Operands;
 use crate::operation::limits::Limits;
 use crate::table::item::ValueKind;
+use crate::table::key_hash::KeyHash;
 use crate::table::reader::Reader;
 use crate::types::geo;
 use crate::types::sorted_set::members_reply;
@@ -495,11 +498,16 @@ fn union(
     if operands.iter().any(|operand| operand.set.kind == ValueKind::SortedSet) {
         operands.sort_by_key(|operand| operand.set.entries_count());
     }
-    let mut members: Members<'_> = Vec::new();
+    let largest = operands.iter().map(|it| it.set).max_by_key(|set| set.entries_count());
+    let Some(largest) = largest else { return Ok(Vec::new()) };
+    let mut members: Members<'_> = Vec::with_capacity(largest.entries_count());
     // The order of the result is that of the first occurrences, so it does not depend on this table.
-    let mut positions = HashMap::new();
+    let mut positions = HashTable::<(u64, usize)>::with_capacity(members.capacity());
     for (name, score) in operands.into_iter().flat_map(Operand::members) {
-        let position = *positions.entry(name).or_insert(members.len());
+        let KeyHash(hash) = KeyHash::new(name, largest.seed);
+        let is_equal = |&(other, at): &(u64, usize)| other == hash && members[at].0 == name;
+        let (_, position) =
+            *positions.entry(hash, is_equal, |it| it.0).or_insert((hash, members.len())).get();
         match members.get_mut(position) {
             Some((_, total)) => *total = aggregate.apply(*total, score),
             None => members.push((name, score)),

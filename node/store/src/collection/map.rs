@@ -546,7 +546,12 @@ fn tree_records(collection: Collection<'_>, entries: Vec<Entry<'_>>) -> (RecordB
     let mut ranked: Vec<_> =
         entries.iter().filter_map(|entry| Some((entry.rank?, entry.name))).collect();
     ranked.sort_unstable();
-    let mut records = RecordBuffer::default();
+    // Otherwise the buffer would be copied whenever it grows.
+    let record_bytes = |name: &[u8]| 2 * INDEXED_BYTES_MAX + name.len();
+    let indexed =
+        ranked.iter().map(|&(_, name)| if collection.refers_to(name) { &[] } else { name });
+    let bytes = entries.iter().map(|it| record_bytes(it.name) + it.value.len());
+    let mut records = RecordBuffer::with_capacity(bytes.chain(indexed.map(record_bytes)).sum());
     hashed.into_iter().for_each(|(hash, entry)| entry.encode(&hash.to_be_bytes(), &mut records));
     let mut long_names_bytes = 0;
     for (rank, name) in ranked {

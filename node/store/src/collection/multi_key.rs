@@ -181,7 +181,8 @@ impl Writer<'_> {
             if is_limited { stored_bytes_max(self.value_bytes_max) } else { usize::MAX };
         let bytes = check_stored(entries.iter().map(|entry| entry.name), bytes_max)?;
         // Copied, because the sources are in the same table as the result.
-        let names: RecordBuffer = entries.iter().map(|entry| entry.name).collect();
+        let mut names = RecordBuffer::with_capacity(bytes);
+        entries.iter().for_each(|entry| names.push(&[entry.name]));
         let ranks: Vec<_> = entries.iter().map(|entry| entry.rank).collect();
         let entries =
             names.records().zip(ranks).map(|(name, rank)| Entry { name, rank, value: &[] });

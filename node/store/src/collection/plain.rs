@@ -146,7 +146,7 @@ impl Tree {
         let records = match kind {
             ValueKind::List => RecordBuffer::of_elements(plain_records(plain)),
             ValueKind::Stream => SharedNames::encode_plain(self, plain_records(plain)),
-            ValueKind::SortedSet => self.encode_sorted_set(plain_records(plain), seed),
+            ValueKind::SortedSet => self.encode_sorted_set(plain, seed),
             _ => plain_records(plain).collect(),
         };
         match kind {

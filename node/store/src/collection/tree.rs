@@ -212,7 +212,10 @@ impl Tree {
             self.root = Subtree::branch(vec![self.root.clone()]);
         }
         let leaves = if self.has_long_names() { Leaves::Wide } else { Leaves::Narrow };
-        if !self.root.splice(cursor, count, new, leaves, removed) {
+        if self.count() == 0 && new.len() > 1 && new.as_bytes().len() > LARGE_LEAF_BYTES_MAX {
+            // Without a copy into one leaf, which would be split at once.
+            self.root = Subtree::branch(Subtree::leaves_of(new, leaves));
+        } else if !self.root.splice(cursor, count, new, leaves, removed) {
             return;
         }
         while self.root.is_too_large(leaves) {
@@ -477,19 +480,20 @@ impl Subtree {
 
     /// Nodes of about equal size that are not too large.
     fn split(&self, leaves: Leaves) -> Vec<Self> {
-        let (size, _) = self.fill(leaves);
-        let part_size = |size_max| size.div_ceil(size.div_ceil(size_max));
-        let bytes = match &*self.node {
-            Node::Leaf(bytes) => bytes,
-            Node::Branch(children) => {
-                return children
-                    .chunks(part_size(CHILDREN_COUNT_MAX))
-                    .map(|part| Self::branch(part.to_vec()))
-                    .collect();
-            }
-        };
-        let (mut parts, mut rest) = (Vec::new(), Records::new(bytes, self.count));
-        let [narrow_size, wide_size] = [LEAF_BYTES_MAX, LARGE_LEAF_BYTES_MAX].map(part_size);
+        match &*self.node {
+            Node::Leaf(bytes) => Self::leaves_of(Records::new(bytes, self.count), leaves),
+            Node::Branch(children) => children
+                .chunks(part_size(children.len(), CHILDREN_COUNT_MAX))
+                .map(|part| Self::branch(part.to_vec()))
+                .collect(),
+        }
+    }
+
+    /// Leaves of about equal size that are not too large.
+    fn leaves_of(mut rest: Records<'_>, leaves: Leaves) -> Vec<Self> {
+        let mut parts = Vec::new();
+        let [narrow_size, wide_size] =
+            [LEAF_BYTES_MAX, LARGE_LEAF_BYTES_MAX].map(|it| part_size(rest.as_bytes().len(), it));
         while rest.len() > 0 {
             let start = rest;
             let length_until = |rest: Records<'_>| start.as_bytes().len() - rest.as_bytes().len();
@@ -654,6 +658,11 @@ fn repair(children: &mut Vec<Subtree>, at: usize, leaves: Leaves) -> bool {
         return false;
     }
     true
+}
+
+/// The size of the fewest equal parts that do not exceed the maximum.
+fn part_size(size: usize, size_max: usize) -> usize {
+    size.div_ceil(size.div_ceil(size_max))
 }
 
 /// Keeps the capacity at a size class near the length.

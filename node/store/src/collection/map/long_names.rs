@@ -15,6 +15,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 
 use super::{Entry, HASH_BYTES, INDEX_TAG, name_hash, prefix_after};
+use crate::collection::plain::plain_records;
 use crate::collection::records::RecordBuffer;
 use crate::collection::tree::Tree;
 
@@ -85,13 +86,9 @@ impl Tree {
     }
 
     /// The records for these plain ones of a sorted set. The caller adds them to this tree.
-    pub(crate) fn encode_sorted_set<'p>(
-        &mut self,
-        plain: impl Iterator<Item = &'p [u8]>,
-        seed: u64,
-    ) -> RecordBuffer {
-        let mut out = RecordBuffer::default();
-        for record in plain {
+    pub(crate) fn encode_sorted_set(&mut self, plain: &[u8], seed: u64) -> RecordBuffer {
+        let mut out = RecordBuffer::with_capacity(plain.len());
+        for record in plain_records(plain) {
             let Entry { name, rank, .. } = match record {
                 [INDEX_TAG, ..] => Entry::parse_indexed(record),
                 _ => Entry::named(Entry::parse_name(record.get(HASH_BYTES..).unwrap_or_default())),
