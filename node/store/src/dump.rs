@@ -15,7 +15,7 @@ pub use scatterhoard_rdb::compact::{CompactReader, Format as CompactFormat};
 use scatterhoard_rdb::encoding::{TYPE_LIBRARY, TYPE_STRING};
 pub use scatterhoard_rdb::payload::seal;
 use scatterhoard_rdb::payload::{split, verify};
-use scatterhoard_rdb::{Encoding, Family, LZF_RATIO_MAX, Malformed, Slice, Source};
+use scatterhoard_rdb::{Encoding, Family, LZF, LZF_RATIO_MAX, Malformed, Slice, Source};
 pub(crate) use scatterhoard_rdb::{put_length, put_string};
 
 pub use self::convert::{convert, unknown_type};
@@ -66,6 +66,24 @@ pub(crate) fn restored_length(payload: &[u8]) -> usize {
         }
         _ => payload.len().saturating_mul(LZF_RATIO_MAX),
     }
+}
+
+/// As [`restored_length`], but lower for a short collection without much compression. It reads the payload, and takes each
+/// byte that could begin a compressed string for one.
+pub(crate) fn inspected_length(payload: &[u8]) -> usize {
+    const INSPECTED_BYTES_MAX: usize = 16 << 10;
+    /// Two bytes can be a whole element.
+    const ELEMENTS_FACTOR: usize = 4;
+    let length_max = restored_length(payload);
+    let family =
+        payload.first().and_then(|&kind| logged_family(Encoding { kind, version: RDB_VERSION }));
+    if family != Some(Family::Collection) || payload.len() > INSPECTED_BYTES_MAX {
+        return length_max;
+    }
+    let strings =
+        memchr::memchr_iter(LZF, payload).flat_map(|at| Slice(&payload[at..]).raw_string());
+    let length = strings.fold(payload.len(), |sum, it| sum.saturating_add(it.length()));
+    length.saturating_mul(ELEMENTS_FACTOR).min(length_max)
 }
 
 /// The types that the step `RESTORE` decodes. All releases must agree, so no type is ever added: see [`convert()`].
@@ -171,8 +189,6 @@ mod tests {
     use super::*;
     use crate::operation::limits::Limits;
 
-    const LZF: u8 = 0xc3;
-
     /// Recorded from redis-server 7.0.15.
     const FUNCTIONS: &[u8] =
         b"\xf5\xc3@D@`\x1f#!lua name=a\nredis.register_func\x08tion('f',\xe0\x00\x0c\n\
@@ -191,6 +207,17 @@ mod tests {
                 }
             }
         })
+    }
+
+    #[test]
+    fn only_compressed_strings_make_a_short_collection_expensive() {
+        // A list with one element of 1,000 bytes, and the same as a literal and four references of LZF.
+        let plain = seal([&[1, 1, 0x43, 0xe8][..], &[b'x'; 1000]].concat(), RDB_VERSION);
+        let references = [[0xe0, 255, 0], [0xe0, 255, 0], [0xe0, 255, 0], [0xe0, 198, 0]].concat();
+        let packed =
+            seal([&[1, 1, 0xc3, 14, 0x43, 0xe8, 0, b'x'][..], &references].concat(), RDB_VERSION);
+        assert_eq!(inspected_length(&plain), 4 * plain.len());
+        assert_eq!(inspected_length(&packed), restored_length(&packed));
     }
 
     #[test]

@@ -19,5 +19,5 @@ pub mod stream;
 pub use element::{Element, StreamId};
 pub use encoding::{Encoding, Family};
 pub use source::{
-    Cost, LZF_RATIO_MAX, Malformed, RawString, Slice, Source, put_length, put_string,
+    Cost, LZF, LZF_RATIO_MAX, Malformed, RawString, Slice, Source, put_length, put_string,
 };

@@ -15,7 +15,8 @@ const LENGTH_64: u8 = 0x81;
 const INTEGER_8: u8 = 0xc0;
 const INTEGER_16: u8 = 0xc1;
 const INTEGER_32: u8 = 0xc2;
-const LZF: u8 = 0xc3;
+/// The first byte of a compressed string.
+pub const LZF: u8 = 0xc3;
 
 /// The decompressor has positions of 31 bits.
 const LZF_BYTES_MAX: u64 = i32::MAX as u64;

@@ -7,13 +7,13 @@ use scatterhoard_ring::Slot;
 
 use crate::collection::cost::Extent;
 use crate::collection::tree::Tree;
-use crate::dump::restored_length;
+use crate::dump::{inspected_length, restored_length};
 use crate::operation::description::{ValueUse, WriteDescription};
 use crate::table::item::Item;
 use crate::table::key_hash::KeyHash;
 use crate::table::reader::{Reader, Tables};
-use crate::types::bitmap::SOURCES_BYTES_MAX;
 use crate::types::bitmap::bitfield::written_length;
+use crate::types::bitmap::{SOURCES_BYTES_MAX, searched_bytes};
 use crate::types::hyperloglog::{REGISTERS_WORK_BYTES, hyperloglog_add_work_bytes};
 use crate::{
     BitField, Bounds, FieldOp, Overlay, Read, References, SetCondition, Store, Trim, UnixMillis,
@@ -347,6 +347,16 @@ impl Overlay {
     }
 }
 
+/// The bytes of a string that a read examines.
+fn scanned_bytes(read: &Read<'_>, item: &Item) -> usize {
+    match *read {
+        _ if item.is_compressed() || item.value_len() < INSPECTED_BYTES_MIN => item.value_len(),
+        Read::CountBits { range, .. } => range.bytes_in(item.view()).len(),
+        Read::FindBit { bit, range, .. } => searched_bytes(item.view(), bit, range),
+        _ => item.value_len(),
+    }
+}
+
 impl Store {
     /// Estimated cost of a write to collections of this store. It is 0 for other writes. It allows for earlier writes
     /// that change where a search ends.
@@ -398,6 +408,7 @@ impl Store {
             (Cost::Bytes(end), ValueUse::Edited) => growth_to(end),
             (Cost::Fields(ops), _) => growth_to(written_length(ops)),
             (Cost::Bytes(_) | Cost::MergedRegisters { .. }, _) => self.values_bytes(write),
+            (Cost::Restored(payload), _) => inspected_length(payload).saturating_mul(LOOP_FACTOR),
             _ => write.work_bytes(),
         }
     }
@@ -420,7 +431,7 @@ impl Store {
         let searched = |item: &Item| item.bytes().saturating_mul(COLLECTION_FACTOR);
         let bytes = match read.describe().cost {
             ReadCost::Short | ReadCost::Elements | ReadCost::Named(_) => 0,
-            ReadCost::Scanned => items().map(Item::value_len).sum(),
+            ReadCost::Scanned => items().map(|item| scanned_bytes(read, item)).sum(),
             ReadCost::Compared => keys_of_read(read)
                 .map(|key| length(key) + 1)
                 .fold(LOOP_FACTOR, usize::saturating_mul),

@@ -66,6 +66,11 @@ impl BitRange {
     /// The whole bitmap.
     pub const ALL: Self = Self { first: 0, last: None, unit: BitUnit::Byte };
 
+    /// The bytes of the value that have bits of the range.
+    pub(crate) fn bytes_in(self, value: View<'_>) -> Range<usize> {
+        self.clip(value).map_or(0..0, |bits| bytes_of(&bits).0)
+    }
+
     /// The bits of the range that are in the value. `None` if there are none.
     fn clip(self, value: View<'_>) -> Option<Range<usize>> {
         let unit_bits = match self.unit {
@@ -96,6 +101,17 @@ pub(crate) fn count(value: Option<View<'_>>, range: BitRange) -> Reply<'static> 
         + (value.byte(bytes.end - 1) & after).count_ones();
     let ones: u64 = value.pieces(bytes).map(|piece| ones_count(Level::new(), piece)).sum();
     Reply::Int(ones as i64 - i64::from(outside))
+}
+
+/// Upper bound of the bytes that [`position`] examines. It repeats the start of the search.
+pub(crate) fn searched_bytes(value: View<'_>, bit: bool, range: BitRange) -> usize {
+    const PROBED_BYTES: usize = 4096;
+    let bytes = range.bytes_in(value);
+    // The bits of the first byte may be before the range.
+    let mut probed = value.pieces(bytes.start + 1..bytes.start + PROBED_BYTES);
+    let without_bit = if bit { 0 } else { 0xff };
+    let ends_early = probed.any(|piece| run_length(Level::new(), piece, without_bit) < piece.len());
+    if ends_early { bytes.len().min(PROBED_BYTES) } else { bytes.len() }
 }
 
 /// `BITPOS`.

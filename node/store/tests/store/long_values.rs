@@ -125,6 +125,22 @@ fn a_write_at_an_offset_costs_only_the_growth_of_its_value() {
 }
 
 #[test]
+fn a_read_of_bits_costs_only_the_bytes_that_it_examines() {
+    let mut p = with_values(1, 1);
+    p.set(KEY, &[&[0, 0, 1][..], &[0; 900_000]].concat());
+    let from = |first| BitRange { first, ..BitRange::ALL };
+    let cases = [
+        (Read::CountBits { key: KEY, range: from(-10) }, 10),
+        (Read::CountBits { key: KEY, range: from(0) }, 900_003),
+        (Read::FindBit { key: KEY, bit: true, range: from(0) }, 4096),
+        (Read::FindBit { key: KEY, bit: true, range: from(3) }, 900_000),
+    ];
+    for (read, bytes) in cases {
+        assert_eq!(p.store.read_work_bytes(&read), bytes, "{read:?}");
+    }
+}
+
+#[test]
 fn an_overlay_keeps_its_value_when_the_store_changes() {
     let mut p = with_values(LONG, 1);
     let mut overlay = Overlay::new(&p.store, p.now);
