@@ -63,6 +63,18 @@ fn files() -> Vec<PathBuf> {
     files
 }
 
+/// A piece of this build, with what the release has also recorded for a slot that an invalidation did not concern. That
+/// has no effect on a receiver. Each such value has the recorded bytes, and those of this build.
+fn with_skipped_parts(piece: &[u8], block: &Block) -> Vec<u8> {
+    let mut text = to_hex(piece);
+    for part in ["skipped-index", "skipped-tag"].into_iter().filter_map(|label| block.get(label)) {
+        let (recorded, own) = part.split_once(' ').expect("a part has two forms");
+        assert_eq!(text.matches(own).count(), 1, "{}: {own}", block.place());
+        text = text.replace(own, recorded);
+    }
+    from_hex(&text)
+}
+
 /// Replicas of one partition.
 struct Replicas {
     /// Serves the reads, and runs active expiry after each entry.
@@ -214,7 +226,7 @@ impl Replicas {
         block.record_if_missing("piece", &to_hex(&piece));
         let is_last = block.get("last") == Some("true");
         if is_last && self.install.is_none() {
-            block.check_bytes("piece", &piece);
+            block.check_bytes("piece", &with_skipped_parts(&piece, block));
         }
         let (mut receiver, mut install) =
             self.install.take().unwrap_or_else(|| (store(), SnapshotInstall::default()));
