@@ -83,11 +83,19 @@ fn a_script_waits_for_steps_that_cannot_be_replayed() {
 fn a_script_waits_for_entries_whose_replay_would_take_long() {
     let mut it = Scenario::new();
     assert_eq!(it.send("SETRANGE large 299999 v"), "300000");
-    assert_eq!(it.stagger(&["APPEND large v", &script("STRLEN large")]), ["300001"; 2]);
+    assert_eq!(it.stagger(&["COPY large copy", &script("STRLEN copy")]), ["1", "300000"]);
     let many_keys = format!("DEL{}", " k".repeat(1500));
     let replies = it.stagger(&[&[&*many_keys; 3].join("\n"), &script("GET k")]);
     assert_eq!(replies, ["1\n0\n0", "nil"]);
     assert_eq!(it.overlaps_count("scripts"), 0, "{Liveness}");
+}
+
+#[test]
+fn a_script_does_not_wait_for_an_edit_of_a_long_string() {
+    let mut it = Scenario::new();
+    assert_eq!(it.send("SETRANGE large 299999 v"), "300000");
+    assert_eq!(it.stagger(&["APPEND large v", &script("STRLEN large")]), ["300001"; 2]);
+    it.assert_overlap("scripts");
 }
 
 #[test]
