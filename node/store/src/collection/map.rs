@@ -518,7 +518,8 @@ impl Editor<'_> {
             self.set_kind(ValueKind::ExpiringHash);
         }
         let mut buffer = RecordBuffer::with_capacity(2 * (INDEXED_BYTES_MAX + name.len()));
-        let (collection, ranks) = (self.collection(), before.into_iter().chain(after));
+        let collection = self.collection();
+        let ranks = before.into_iter().chain(after);
         ranks.for_each(|rank| collection.push_indexed(&mut buffer, rank, name));
         let mut records = buffer.records();
         if let Sequence::Tree(tree) = self.records() {

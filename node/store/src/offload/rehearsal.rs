@@ -81,7 +81,7 @@ impl Store {
     }
 
     /// As [`Self::is_long_entry`], and also if it puts a large collection under a key. Until it is applied, a long entry
-    /// that uses this key seems short. Earlier entries may be in flight, so it makes no [trial].
+    /// that uses this key seems short. Earlier entries may be in flight, so it makes no trial.
     #[must_use]
     pub fn may_begin_long_work(&self, entry: &LogEntry<'_>) -> bool {
         let is_long = |(_, cost): (_, LoggedCost)| {
