@@ -290,7 +290,8 @@ impl RaftClient {
     }
 
     fn append_kind(&self) -> RaftMessageKind {
-        let (symptoms, event_loop) = (*self.symptoms.borrow(), *self.transport.health.lock());
+        let symptoms = *self.symptoms.borrow();
+        let event_loop = *self.transport.health.lock();
         let is_marked = marks_appends(symptoms, event_loop, &self.lease);
         if is_marked { RaftMessageKind::MarkedAppend } else { RaftMessageKind::Append }
     }

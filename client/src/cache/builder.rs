@@ -400,10 +400,13 @@ fn start_reports<K: Key, V: Send + Sync + 'static>(
     levels: &Levels<K, V>,
     handler: Arc<dyn StatsHandler>,
 ) -> OwnedTask {
-    let (stats, near) = (Arc::clone(&levels.stats), levels.near.clone());
+    let stats = Arc::clone(&levels.stats);
+    let near = levels.near.clone();
     let usage = move || near.as_ref().map_or_else(Usage::default, |near| near.usage());
     levels.background.spawn_owned(move || {
-        let (stats, handler, usage) = (Arc::clone(&stats), Arc::clone(&handler), usage.clone());
+        let stats = Arc::clone(&stats);
+        let handler = Arc::clone(&handler);
+        let usage = usage.clone();
         async move { stats.report_to(&*handler, &usage).await }
     })
 }

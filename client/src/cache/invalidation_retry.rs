@@ -133,7 +133,8 @@ impl PendingInvalidations {
         queue.push(target, number);
         self.count.store(queue.targets.len(), Ordering::Release);
         queue.sender.get_or_insert_with(|| {
-            let (pending, level) = (Arc::downgrade(self), Arc::clone(level));
+            let pending = Arc::downgrade(self);
+            let level = Arc::clone(level);
             self.background.spawn(move || {
                 let sent = pending.upgrade().map(|pending| pending.send_all(Arc::clone(&level)));
                 OptionFuture::from(sent).map(drop)

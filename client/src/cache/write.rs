@@ -111,7 +111,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
             }));
         }
         let targets = entries.iter().map(|(name, _)| Target::Key(name.clone())).collect();
-        let (shared, level) = (Arc::clone(&self.single_flight), Arc::clone(&cluster.level));
+        let shared = Arc::clone(&self.single_flight);
+        let level = Arc::clone(&cluster.level);
         let pending = &self.levels().pending;
         let write = |call: Arc<_>| async move {
             shared.levels.set_many(&*level, &keys, &entries, &call).await
@@ -356,7 +357,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         let name = self.levels().prefix.name(key);
         let tags = lifetime.tags.iter().cloned().map(Target::Tag);
         let targets = tags.chain([Target::Key(name.clone())]).collect();
-        let (shared, level) = (Arc::clone(&self.single_flight), Arc::clone(&cluster.level));
+        let shared = Arc::clone(&self.single_flight);
+        let level = Arc::clone(&cluster.level);
         let key = key.clone();
         let pending = &self.levels().pending;
         let sent = condition.clone();

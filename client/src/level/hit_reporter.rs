@@ -56,7 +56,8 @@ impl HitReporter {
     pub fn start(cluster: &Cluster, extend: impl Fn(&mut Vec<Bytes>) + Send + 'static) -> Self {
         let hits =
             Arc::new(Hits { log: HitLog::new(KEYS_COUNT_MAX), round_started: Notify::new() });
-        let (reported, servers) = (Arc::clone(&hits), cluster.clone());
+        let reported = Arc::clone(&hits);
+        let servers = cluster.clone();
         // The function need not be `Sync`.
         let extend = Arc::new(Mutex::new(extend));
         let task = cluster.background().spawn_owned(move || {

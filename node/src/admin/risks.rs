@@ -100,7 +100,8 @@ pub(super) fn queue_problems(core: &AdminContext) -> Vec<String> {
     if core.partitions.memory.pending_bytes() == 0 {
         return Vec::new();
     }
-    let (mut last, now) = (core.queue_search.0.lock(), Instant::now());
+    let mut last = core.queue_search.0.lock();
+    let now = Instant::now();
     last.take_if(|(at, _)| now - *at >= SEARCH_INTERVAL);
     last.get_or_insert_with(|| (now, search(core, now))).1.clone()
 }

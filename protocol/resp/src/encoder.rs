@@ -283,7 +283,8 @@ impl Double {
     /// The text, without the formatting machinery of `std` for most numbers.
     fn text(self) -> DoubleText {
         const ZEROS: &[u8] = b"0000000";
-        let (number, mut text) = (self.0, DoubleText::default());
+        let number = self.0;
+        let mut text = DoubleText::default();
         let mut buffer = itoa::Buffer::new();
         if let Some(integer) = self.integer() {
             text.push(&[buffer.format(integer).as_bytes()]);

@@ -103,7 +103,9 @@ impl FreshnessMap {
         P: Future<Output = ()> + Send + 'static,
     {
         join_all(cluster.nodes().into_iter().map(&probe)).await;
-        let (freshness, probed, probe) = (Arc::clone(self), cluster.clone(), Arc::new(probe));
+        let freshness = Arc::clone(self);
+        let probed = cluster.clone();
+        let probe = Arc::new(probe);
         let task = cluster.background().spawn_owned(move || {
             let (freshness, probed, probe) =
                 (Arc::clone(&freshness), probed.clone(), Arc::clone(&probe));

@@ -8,7 +8,8 @@ use super::world::{SECOND, World, drop_after};
 #[tokio::test(start_paused = true)]
 async fn dropped_invalidations_are_completed_after_an_outage() {
     let world = World::new();
-    let (writer, reader) = (world.process_near(), world.process());
+    let writer = world.process_near();
+    let reader = world.process();
     let cache = writer.cache.cache();
     let keys: Vec<_> = (0..500).collect();
     cache.set_many(keys.iter().map(|&key| (key, 1)).collect()).await;

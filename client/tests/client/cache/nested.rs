@@ -62,8 +62,10 @@ async fn nested_loads_succeed_during_an_outage() {
 
 #[tokio::test(start_paused = true)]
 async fn batches_that_need_keys_of_each_other_succeed() {
-    let (world, other) = (World::new(), World::new());
-    let (alone, shared) = (other.alone(), other.process().cache);
+    let world = World::new();
+    let other = World::new();
+    let alone = other.alone();
+    let shared = other.process().cache;
     let apart = (world.process().cache, world.process().cache);
     for (a, b) in [(alone.clone(), alone), (shared.clone(), shared), apart] {
         let (a, b) =

@@ -77,7 +77,8 @@ async fn an_entry_without_a_field_is_a_miss_only_with_a_source() {
         let json = (ValueFormat::new(Json), ValueFormat::new(Json));
         for (old, new) in [(ValueFormat::default(), ValueFormat::default()), json] {
             let world = World::new();
-            let (old, new) = (cache::<Value>(&world, old), cache::<Account>(&world, new));
+            let old = cache::<Value>(&world, old);
+            let new = cache::<Account>(&world, new);
             old.set(&1, stored.clone()).await.unwrap();
             sleep(50 * MS).await;
             assert!(new.exists(&1).await.unwrap(), "{stored}");

@@ -55,7 +55,8 @@ impl<D: Dialect> Database<D> {
         // Also for an equal token: it waits for a transaction whose connection was lost.
         const UPDATE: &str = "UPDATE scatterhoard_batches SET token = ? \
                               WHERE bucket = ? AND token <= ? RETURNING number";
-        let (name, token) = (Value::from(bucket), number(token.0)?);
+        let name = Value::from(bucket);
+        let token = number(token.0)?;
         let insert = self.own(INSERT, [name.clone()]);
         let update = self.own(UPDATE, [token.clone(), name, token]);
         let written = BatchNumber(self.create_and_read(&insert, &update).await?);
@@ -75,7 +76,8 @@ impl<D: Dialect> Database<D> {
             async { Ok(self.begin(&mut guard.connection).await?.execute_text(&check).await?) };
         let checked = checked.await;
         guard.finish(checked)?;
-        let (insert, select) = (self.own(INSERT, [file.into()]), self.own(SELECT, [file.into()]));
+        let insert = self.own(INSERT, [file.into()]);
+        let select = self.own(SELECT, [file.into()]);
         self.create_and_read(&insert, &select).await
     }
 
@@ -105,7 +107,8 @@ impl<D: Dialect> Database<D> {
         const UPDATE: &str = "UPDATE scatterhoard_batches SET number = ? \
                               WHERE bucket = ? AND token = ? AND number < ? AND number >= ?";
         let last = number(self.batches.receipt(bucket).0)?;
-        let (number, token) = (number(batch.number.0)?, number(batch.token.0)?);
+        let token = number(batch.token.0)?;
+        let number = number(batch.number.0)?;
         let receipt = self.own(UPDATE, [number.clone(), bucket.into(), token, number, last]);
         let writes: Vec<_> =
             batch.rows.iter().map(|row| Write::Changes(&row.row, &row.changes)).collect();

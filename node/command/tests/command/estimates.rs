@@ -19,7 +19,8 @@ const SHORT_WORK_BYTES: usize = 64 << 10;
 const SHORT_VISITS_COUNT: usize = 3000;
 
 fn apply(store: &mut Store, lines: &[impl AsRef<str>]) -> Vec<Reply<'static>> {
-    let (index, mut replies) = (store.applied_index() + 1, Vec::new());
+    let index = store.applied_index() + 1;
+    let mut replies = Vec::new();
     store
         .apply(index, &entry(EntryVersion::V2, 1, lines), Some(&mut replies))
         .expect("it is valid");
@@ -83,7 +84,8 @@ fn with_write<T>(store: &Store, line: &str, inspect: impl FnOnce(&Write<'_>) -> 
 
 /// Returns true if a replica rehearses the entry. A sole replica must agree.
 fn is_rehearsed(store: &Store, lines: &[impl AsRef<str>]) -> bool {
-    let (index, entry) = (store.applied_index() + 1, entry(EntryVersion::V2, 9, lines));
+    let index = store.applied_index() + 1;
+    let entry = entry(EntryVersion::V2, 9, lines);
     let is_rehearsed = store.plan_rehearsal((index, &entry), None, EventFilter::default).is_some();
     assert_eq!(store.is_long_entry(&LogEntry::parse(&entry).expect("it is valid")), is_rehearsed);
     is_rehearsed
@@ -181,7 +183,8 @@ fn a_write_to_a_group_is_short_if_it_has_few_entries_to_process() {
 
 #[test]
 fn steps_that_change_their_own_keys_are_short_if_each_one_is_short_in_its_turn() {
-    let (lists, sets) = (lists(), sets());
+    let lists = lists();
+    let sets = sets();
     assert!(!is_rehearsed(&lists, &["LPUSH {t}l new", "LREM {t}l 1 new"]));
     assert!(!is_rehearsed(&lists, &["LREM {t}l 1 a", "LPUSH {t}l a"].repeat(50)));
     assert!(!is_rehearsed(&sets, &["SADD {t}few m3", "SINTERSTORE {t}d {t}few {t}s"]));
@@ -190,7 +193,8 @@ fn steps_that_change_their_own_keys_are_short_if_each_one_is_short_in_its_turn()
 
 #[test]
 fn a_short_write_is_long_after_steps_that_change_what_it_finds() {
-    let (lists, sets) = (lists(), sets());
+    let lists = lists();
+    let sets = sets();
     let grow = filled("SADD {t}few", 10_000, |at| format!("m{at}"));
     let intersect = "SINTERSTORE {t}d {t}few {t}s";
     for (store, lines) in [
@@ -212,7 +216,8 @@ fn a_short_write_is_long_after_steps_that_change_what_it_finds() {
 
 #[test]
 fn a_write_that_waits_behind_others_is_estimated_by_the_size_of_its_collection() {
-    let (store, line) = (lists(), "LREM {t}l 1 a");
+    let store = lists();
+    let line = "LREM {t}l 1 a";
     assert!(with_write(&store, line, |write| store.write_cost(write).work_bytes) > 4 << 20);
     let entry = entry(EntryVersion::V2, 9, &[line]);
     assert!(store.may_begin_long_work(&LogEntry::parse(&entry).unwrap()));
@@ -220,7 +225,8 @@ fn a_write_that_waits_behind_others_is_estimated_by_the_size_of_its_collection()
 
 /// Whether an attempt succeeds, the estimate, and the visits of both.
 fn attempt(store: &Store, line: &str) -> (bool, usize, usize) {
-    let (words, before) = (words(line), visits_count());
+    let words = words(line);
+    let before = visits_count();
     let Ok(Command::Read(op)) = parse(Args::from(&words), store.stamp()) else { panic!("{line}") };
     let reply = store.try_read(None, &op, store.stamp()).map(|it| it.0.into_owned());
     let result = (reply.is_some(), store.read_work_bytes(&op), visits_count() - before);

@@ -80,7 +80,8 @@ proptest! {
         ),
     ) {
         let [late, current] = [(); 2].map(|()| Arc::new(Mutex::new(new_store())));
-        let (mut log, mut millis) = (Vec::<(u64, Bytes)>::new(), 1);
+        let mut log = Vec::<(u64, Bytes)>::new();
+        let mut millis = 1;
         for (index, (pause, writes)) in (1..).zip(entries) {
             millis += pause;
             let mut drafts = [draft_after(&late, &log, millis), draft_after(&current, &[], millis)];

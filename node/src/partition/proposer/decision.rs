@@ -127,7 +127,8 @@ mod tests {
     #[test]
     fn only_usual_entries_overlap() {
         let now = Instant::now();
-        let (open, later) = (State::Open { term: 3 }, now + GAP_MIN);
+        let open = State::Open { term: 3 };
+        let later = now + GAP_MIN;
         let usual = Facts {
             now,
             gap_end: now,

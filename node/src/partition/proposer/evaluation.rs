@@ -52,7 +52,9 @@ impl Jobs {
 /// dropped, because the jobs must wait for those in flight, or the runtime has stopped.
 pub(super) async fn add_jobs(proposer: &mut Proposer<'_>, mut entry: NewEntry) -> Option<NewEntry> {
     let Proposer { core, partition, jobs, pending, gap, .. } = proposer;
-    let (store, bytes, term) = (Arc::clone(&partition.store), take(&mut entry.bytes), entry.term);
+    let store = Arc::clone(&partition.store);
+    let bytes = take(&mut entry.bytes);
+    let term = entry.term;
     let Some(mut draft) = Draft::new(store, pending.logged(), bytes, replay_budget(*gap)) else {
         pending.drain();
         return None;

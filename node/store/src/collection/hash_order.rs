@@ -69,7 +69,8 @@ mod tests {
 
     /// Two names with equal hashes, and others.
     fn names() -> Vec<[u8; 4]> {
-        let (set, mut seen) = (set_of(Sequence::from_value(&[])), HashMap::new());
+        let set = set_of(Sequence::from_value(&[]));
+        let mut seen = HashMap::new();
         let mut all = (0_u32..).map(u32::to_be_bytes);
         let pair = all.find_map(|it| Some([seen.insert(set.hash_of(&it), it)?, it])).unwrap();
         pair.into_iter().chain(all.take(60)).collect()
@@ -77,7 +78,8 @@ mod tests {
 
     /// Names with equal hashes keep their order, as when they are added one by one.
     fn tree_of(mut names: Vec<[u8; 4]>) -> Tree {
-        let (set, mut records) = (set_of(Sequence::from_value(&[])), RecordBuffer::default());
+        let set = set_of(Sequence::from_value(&[]));
+        let mut records = RecordBuffer::default();
         names.sort_by_key(|name| set.hash_of(name));
         for name in names {
             Entry::named(&name).encode(&set.hash_of(&name).to_be_bytes(), &mut records);
@@ -95,7 +97,8 @@ mod tests {
         };
         for (first, other) in pairs.iter().flat_map(|it| pairs.map(|to| (tree(it, 2), tree(to, 3))))
         {
-            let (first, other) = (set_of(Sequence::Tree(&first)), set_of(Sequence::Tree(&other)));
+            let first = set_of(Sequence::Tree(&first));
+            let other = set_of(Sequence::Tree(&other));
             let mut lookup = MemberLookup::new(other, first).expect("their sizes are similar");
             for Entry { name, .. } in first.entries() {
                 assert_eq!(lookup.get(name, first.hash_of(name)), other.get(name));

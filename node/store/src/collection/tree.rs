@@ -309,7 +309,8 @@ impl Tree {
     /// [prefix](prefix_of).
     pub(super) fn partition_point(&self, prefix: u64, is_below: impl Fn(&[u8]) -> bool) -> usize {
         crate::table::visits::add(1);
-        let (mut subtree, mut position) = (&self.root, 0);
+        let mut subtree = &self.root;
+        let mut position = 0;
         let mut rest = loop {
             match &*subtree.node {
                 Node::Leaf(bytes) => break Records::new(bytes, subtree.count),

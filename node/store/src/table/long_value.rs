@@ -108,7 +108,8 @@ impl Whole {
     }
 
     fn write(&mut self, offset: usize, bytes: &[u8]) {
-        let (value, end) = (&mut self.0, offset + bytes.len());
+        let value = &mut self.0;
+        let end = offset + bytes.len();
         if end > value.len() {
             value.reserve_exact(size_class(end) - value.len());
             value.resize(end, 0);
@@ -135,7 +136,8 @@ impl Patched {
     fn write(&mut self, mut offset: usize, mut bytes: &[u8]) {
         self.len = self.len.max(offset + bytes.len());
         while !bytes.is_empty() {
-            let (start, within) = (offset - offset % PATCH_BYTES, offset % PATCH_BYTES);
+            let start = offset - offset % PATCH_BYTES;
+            let within = offset % PATCH_BYTES;
             let patch = self.patches.entry(start).or_insert_with(|| self.base.view().array(start));
             let (part, rest) = bytes.split_at(bytes.len().min(PATCH_BYTES - within));
             patch[within..][..part.len()].copy_from_slice(part);
@@ -176,7 +178,8 @@ impl<'a> View<'a> {
     /// The bytes of the range that are in the value, in pieces that are not empty.
     #[inline]
     pub(crate) fn pieces(self, range: Range<usize>) -> impl Iterator<Item = &'a [u8]> {
-        let (mut offset, end) = (range.start, range.end.min(self.len()));
+        let mut offset = range.start;
+        let end = range.end.min(self.len());
         std::iter::from_fn(move || {
             let left = end.checked_sub(offset).filter(|&left| left > 0)?;
             let piece = match self {
@@ -212,7 +215,8 @@ impl<'a> View<'a> {
         {
             return *array;
         }
-        let (mut array, mut length) = ([0; BYTES], 0);
+        let mut array = [0; BYTES];
+        let mut length = 0;
         for piece in self.pieces(offset..offset.saturating_add(BYTES)) {
             array[length..][..piece.len()].copy_from_slice(piece);
             length += piece.len();

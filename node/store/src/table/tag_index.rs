@@ -53,8 +53,10 @@ impl TagIndex {
     /// Must follow each change of a slot that has or had metadata. `count_before` is its earlier [`indexed_count`].
     #[inline(never)]
     pub(crate) fn update(&mut self, slots: &mut [SlotTable], at: usize, count_before: usize) {
-        let (tile, bit) = (&mut self.tiles[at / TILE_SLOTS], 1 << (at % TILE_SLOTS));
-        let (added, slot_meta) = (slots[at].take_new_tags(), slots[at].slot_meta());
+        let tile = &mut self.tiles[at / TILE_SLOTS];
+        let bit = 1 << (at % TILE_SLOTS);
+        let added = slots[at].take_new_tags();
+        let slot_meta = slots[at].slot_meta();
         let has_leases = slot_meta.is_some_and(|it| it.leases().len() > 0);
         tile.leased = if has_leases { tile.leased | bit } else { tile.leased & !bit };
         tile.tags_count = tile.tags_count + slot_meta.map_or(0, indexed_count) - count_before;

@@ -109,7 +109,8 @@ impl<'a> BloomFilter<'a> {
     /// Returns `None` if the value is not a valid filter.
     pub(crate) fn parse(value: &'a [u8]) -> Option<Self> {
         let filter = Self::new(View::Whole(value));
-        let (mut layers_read, mut bytes_read) = (0, HEADER_BYTES);
+        let mut layers_read = 0;
+        let mut bytes_read = HEADER_BYTES;
         for layer in filter.layers() {
             let is_valid = layer.bytes > 0 && layer.capacity > 0 && layer.items <= layer.capacity;
             layers_read += usize::from(is_valid);
@@ -169,7 +170,8 @@ impl<'a> BloomFilter<'a> {
             let head = self.value.array::<LAYER_HEADER_BYTES>(end);
             let (fields, _) = head.as_chunks::<8>();
             let [capacity, items, bytes] = [0, 1, 2].map(|at| u64::from_le_bytes(fields[at]));
-            let (offset, bytes) = (end + LAYER_HEADER_BYTES, usize::try_from(bytes).ok()?);
+            let offset = end + LAYER_HEADER_BYTES;
+            let bytes = usize::try_from(bytes).ok()?;
             end = offset.checked_add(bytes).filter(|&end| end <= self.value.len())?;
             let hashes = hashes_count(self.expansion, self.error_bits, number);
             Some(Layer { capacity, items, hashes_count: hashes, offset, bytes })
@@ -315,7 +317,8 @@ impl Writer<'_> {
         let last = filter.last_layer();
         if last.items >= last.capacity {
             let (capacity, bytes) = filter.next_layer()?;
-            let (end, layers_count) = (filter.value.len(), filter.layers_count as u8 + 1);
+            let end = filter.value.len();
+            let layers_count = filter.layers_count as u8 + 1;
             self.check_filter_size(end, bytes)?;
             self.table.modify(at, |stored| {
                 stored.write_bytes(end + LAYER_HEADER_BYTES + bytes, &[]);

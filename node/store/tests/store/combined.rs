@@ -42,7 +42,8 @@ fn filled() -> Partition {
     {
         let options =
             EntryOptions { expiry: Expiry::After(60_000), soft_ttl_ms: None, tags: vec![b"tag"] };
-        let (when, reply) = (SetCondition::Always, SetReply::Done);
+        let when = SetCondition::Always;
+        let reply = SetReply::Done;
         partition.write(Write::SetWithOptions { key, content, options, when, reply });
     }
     let op = ListWrite::Push { end: End::Back, values: vec![b"a"], only_if_exists: false };
@@ -95,7 +96,8 @@ fn reading_the_sources_in_place_gives_the_same_step_as_copying_them() {
 #[test]
 fn a_sole_replica_combines_strings_as_an_entry_does() {
     for write in writes().step_by(7) {
-        let (mut logged, mut sole) = (filled(), filled());
+        let mut logged = filled();
+        let mut sole = filled();
         let (reply, image) = on_copies(&logged, &write);
         let (Write::CombineBits { to: key, .. } | Write::MergeHyperLogLogs { to: key, .. }) = write
         else {

@@ -101,7 +101,8 @@ fn colliding_names() -> [Vec<u8>; 2] {
 }
 
 fn pieces(store: &mut Store) -> Vec<Vec<u8>> {
-    let (mut pieces, mut position) = (Vec::new(), Some(0));
+    let mut pieces = Vec::new();
+    let mut position = Some(0);
     while let Some(at) = position {
         let mut piece = Vec::new();
         position = store.snapshot_piece(at, &mut piece);
@@ -237,7 +238,8 @@ fn change(
     };
     match kind {
         0 => {
-            let (first, last) = (i64::from(first), i64::from(first + count - 1));
+            let last = i64::from(first + count - 1);
+            let first = i64::from(first);
             p.write(sorted(SortedSetWrite::RemoveRange { bounds: Bounds::Rank { first, last } }));
             remove_ranked(first as usize, count);
         }
@@ -276,7 +278,8 @@ proptest! {
         scores_count in prop_oneof![Just(1), Just(3), Just(1000_u32)],
         changes in vec((0..10_u8, 0..3000_u32, prop_oneof![1..4_u32, 1..300_u32]), 20),
     ) {
-        let (mut p, mut model) = (partition(), BTreeMap::new());
+        let mut p = partition();
+        let mut model = BTreeMap::new();
         change(&mut p, &mut model, scores_count, (u8::MAX, 0, start_count));
         let mut receiver = Receiver::of(&p);
         for changed in changes {
@@ -289,7 +292,8 @@ proptest! {
             prop_assert_eq!(read(&p, SortedSetRead::Rank { member, from: End::Front, with_score: false }), rank);
             if scores_count == 1 {
                 let last = &mixed_name(changed.2);
-                let (min, max) = (LexBound::Excluded { member }, LexBound::Included { member: last });
+                let min = LexBound::Excluded { member };
+                let max = LexBound::Included { member: last };
                 let inside = expected.iter().rev().filter(|it| member < *it && *it <= last);
                 let found = range(&p, Bounds::CheckedLex { min, max }, End::Back);
                 prop_assert!(found.iter().eq(inside));

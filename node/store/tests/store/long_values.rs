@@ -52,7 +52,8 @@ fn expire(key: &[u8]) -> Write<'_> {
 }
 
 fn short_writes() -> Vec<Write<'static>> {
-    let (expiry, reply) = (Expiry::Clear, SetReply::Done);
+    let expiry = Expiry::Clear;
+    let reply = SetReply::Done;
     vec![
         Write::SetBit { key: KEY, offset: 8_000_000, bit: true },
         Write::Append { key: KEY, value: b"line" },
@@ -78,7 +79,8 @@ fn entry_of(p: &Partition, writes: Vec<Write<'_>>) -> Vec<u8> {
 }
 
 fn can_replay(p: &Partition, writes: Vec<Write<'_>>) -> bool {
-    let (earlier, next) = (entry_of(p, writes), entry_of(p, Vec::new()));
+    let earlier = entry_of(p, writes);
+    let next = entry_of(p, Vec::new());
     let earlier = [(p.log.len() as u64 + 1, &earlier[..])].into_iter();
     let next = LogEntry::parse(&next).expect("we wrote it");
     Overlay::after(&p.store, earlier, &next, ReplayBudget::of_steps(100)).is_some()
@@ -155,7 +157,8 @@ fn an_overlay_keeps_its_value_when_the_store_changes() {
 fn a_long_filter_grows_in_an_overlay_as_in_the_store() {
     let mut p = with_values(1, 200_000);
     let items = Vec::from_iter((0..201_000_u32).map(u32::to_le_bytes));
-    let (mut known, mut later) = (items.iter(), Vec::new());
+    let mut known = items.iter();
+    let mut later = Vec::new();
     while p.read(FILTER, Read::FilterCount { key: FILTER }) != Reply::Int(199_995) {
         p.write_all(vec![add_item(known.next().expect("few items are false positives"))]);
         p.log.last_mut().expect("it was just logged").clear();
@@ -192,7 +195,8 @@ fn random_write(kind: u8, offset: usize, bytes: &[u8]) -> Write<'_> {
 }
 
 fn reads(offset: usize, item: &[u8]) -> Vec<Read<'_>> {
-    let (first, key) = (offset as i64, KEY);
+    let first = offset as i64;
+    let key = KEY;
     let bits = BitRange { first: 8 * first - 3, last: Some(8 * first + 1001), unit: BitUnit::Bit };
     let tail = BitRange { first, ..BitRange::ALL };
     let mut reads = vec![

@@ -100,9 +100,11 @@ proptest! {
         let slots = slots_around(b"one");
         let keys = (0..).map(|number| name("k", number));
         let keys = Vec::from_iter(keys.filter(|key| slots.contains(Slot::for_key(key))).take(60));
-        let (mut p, mut model) = (Partition::of(slots), BTreeMap::new());
+        let mut p = Partition::of(slots);
+        let mut model = BTreeMap::new();
         for (kind, number, tags) in steps {
-            let (key, names) = (&keys[number][..], Vec::from_iter(tags.iter().map(|&it| name("t", it))));
+            let key = &keys[number][..];
+            let names = Vec::from_iter(tags.iter().map(|&it| name("t", it)));
             let names = Vec::from_iter(names.iter().map(Vec::as_slice));
             match kind {
                 0 => p.store = Receiver::of(&p).complete(&mut p),

@@ -56,7 +56,8 @@ impl Editor {
     async fn run_round(&mut self, number: u64) -> Option<()> {
         self.transport.connect(self.rng.random::<u16>().into()).await.then_some(())?;
         let tag = format!("{{long{number}}}");
-        let (string, set) = (format!("{tag}string"), format!("{tag}set"));
+        let string = format!("{tag}string");
+        let set = format!("{tag}set");
         let read = format!("GETRANGE {string} {OFFSET} {OFFSET}\nZRANGE {set} -1 -1");
         let mut written = [bulk(""), Value::Array(Vec::new())];
         for edit in 0..EDITS_COUNT {

@@ -74,7 +74,8 @@ fn dead_letters_of_every_database_are_shown_and_retried() {
 
 #[test]
 fn dead_letters_do_not_refuse_the_writes_of_another_table() {
-    let (cluster, postgres) = (Cluster::new(1), Postgres::start());
+    let cluster = Cluster::new(1);
+    let postgres = Postgres::start();
     runtime().block_on(async {
         let writes = Writes::connect(cluster.addresses()).await.unwrap();
         let put = |table, id: i64| {
@@ -96,7 +97,9 @@ fn dead_letters_do_not_refuse_the_writes_of_another_table() {
 
 #[test]
 fn the_writer_serves_its_metrics_and_its_health() {
-    let (cluster, mut postgres, runtime) = (Cluster::new(1), Postgres::start(), runtime());
+    let cluster = Cluster::new(1);
+    let mut postgres = Postgres::start();
+    let runtime = runtime();
     runtime.block_on(create_posts(&postgres));
     let ports = PortBlock::reserve();
     let http = ports.ports(0).http();

@@ -13,7 +13,8 @@ fn mean_latency(it: &mut Scenario, command: &str, clients_count: usize) -> Durat
     let Scenario { cluster, connections, .. } = it;
     let clients = &connections[..clients_count];
     let mut tasks = Vec::from_iter(clients.iter().map(|it| cluster.spawn_command(it, command)));
-    let (start, mut replies_count) = (cluster.elapsed(), 0);
+    let start = cluster.elapsed();
+    let mut replies_count = 0;
     while replies_count < 20 * clients_count {
         cluster.wait(Duration::from_millis(1));
         for (task, client) in tasks.iter_mut().zip(clients).filter(|(task, _)| task.is_done()) {

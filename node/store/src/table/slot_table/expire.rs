@@ -105,7 +105,8 @@ impl SlotTable {
         // Taken out because the closure reads it while `self` is borrowed; the removed items are discounted
         // after it is back.
         let slot_meta = self.slot_meta.take();
-        let (mut has_stale, mut deadline_min) = (false, NEVER);
+        let mut has_stale = false;
+        let mut deadline_min = NEVER;
         let removed = self.extract_from_bucket(at, |item| {
             if item.never_expires() {
                 return true;

@@ -61,7 +61,8 @@ impl BitSources<'_> {
         let mut others = self.0;
         let mut combiner = Combiner::new(level, operator, others.len());
         for start in (0..length).step_by(BLOCK_BYTES) {
-            let (at, end) = (output.len(), length.min(start + BLOCK_BYTES));
+            let at = output.len();
+            let end = length.min(start + BLOCK_BYTES);
             output.extend_from_slice(block_of(&first, start));
             output.resize(at + end - start, 0);
             others.retain(|source| source.len() > start);

@@ -71,7 +71,8 @@ fn all_instruction_sets_merge_only_the_common_bytes() {
             Gate::OnlySource => !target & source,
         };
         for_each_window(|level, window| {
-            let (mut actual, mut expected) = (before.clone(), before.clone());
+            let mut actual = before.clone();
+            let mut expected = before.clone();
             let pairs = expected[window.clone()].iter_mut().zip(&source);
             pairs.for_each(|(target, &source)| *target = reference(*target, source));
             match window.start % 2 {

@@ -107,7 +107,8 @@ pub(super) type Histogram = [u32; 64];
 
 /// Visits the registers and the rank of each sparse run. Returns an error unless they cover exactly all registers.
 fn for_each_run(runs: &[u8], mut visit: impl FnMut(Range<usize>, u8)) -> Result<(), OpError> {
-    let (mut bytes, mut start) = (runs.iter(), 0);
+    let mut bytes = runs.iter();
+    let mut start = 0;
     while let Some(&first) = bytes.next() {
         let (last, rank) = match first {
             ..LONG_ZEROS => (usize::from(first), 0),
@@ -199,7 +200,8 @@ impl Registers {
 
     /// Returns false if the registers do not fit into a sparse value.
     fn append_runs(&self, value: &mut Vec<u8>) -> bool {
-        let (level, mut rest) = (Level::new(), &self.0[..]);
+        let level = Level::new();
+        let mut rest = &self.0[..];
         while let Some(&rank) = rest.first() {
             let length = match rank {
                 0 => run_length(level, rest, 0),

@@ -25,7 +25,8 @@ pub(super) fn merge_packed(level: Level, ranks: &mut [u8], packed: &[u8]) {
 fn unpack<S: Simd>(simd: S, packed: &[u8; PACKED_BYTES]) -> u8x64<S> {
     /// Moves each three bytes to a word. The last quarter is loaded four bytes early, to stay within the array.
     const SPREAD: [u8; 64] = {
-        let (mut indices, mut at) = ([0; 64], 0);
+        let mut indices = [0; 64];
+        let mut at = 0;
         while at < 64 {
             let within_word = if at % 4 == 3 { 2 } else { at % 4 };
             indices[at] = (at % 16 / 4 * 3 + within_word + at / 48 * 4) as u8;
@@ -78,14 +79,17 @@ pub(super) fn histogram(level: Level, ranks: &[u8]) -> [u32; 64] {
 fn histogram_with<S: Simd>(simd: S, ranks: &[u8]) -> [u32; 64] {
     let mut counts = [0; 64];
     for vectors in ranks.as_chunks().0.chunks(COUNTED_VECTORS_MAX) {
-        let (mut lowest, mut highest) = (u8x64::splat(simd, u8::MAX), u8x64::splat(simd, 0));
+        let mut lowest = u8x64::splat(simd, u8::MAX);
+        let mut highest = u8x64::splat(simd, 0);
         for vector in vectors {
             let vector = u8x64::load_array_ref(simd, vector);
             (lowest, highest) = (lowest.min(vector), highest.max(vector));
         }
         for pair in lowest.reduce_min() / 2..highest.reduce_max() / 2 + 1 {
-            let (even, odd) = (u8x64::splat(simd, 2 * pair), u8x64::splat(simd, 2 * pair + 1));
-            let (mut evens, mut odds) = (i8x64::splat(simd, 0), i8x64::splat(simd, 0));
+            let even = u8x64::splat(simd, 2 * pair);
+            let odd = u8x64::splat(simd, 2 * pair + 1);
+            let mut evens = i8x64::splat(simd, 0);
+            let mut odds = i8x64::splat(simd, 0);
             for vector in vectors {
                 let vector = u8x64::load_array_ref(simd, vector);
                 // A match is -1.
