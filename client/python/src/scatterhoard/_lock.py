@@ -34,7 +34,11 @@ class ThreadLocal(threading.local):
 
 @dataclass(eq=False)
 class Lock:
-    """It never uses the near cache, and ignores no error. Times are seconds."""
+    """It never uses the near cache, and ignores no error. Times are seconds.
+
+    Another process can release it with `do_release(token)`. A failed release is retried in the background, so give
+    each acquisition its own token, as the default does.
+    """
 
     name: bytes
     _execute: Callable[[Command], Reply]

@@ -24,8 +24,10 @@ class AsyncCache(BaseCache[V]):
     """Like `Cache`, which documents the methods. Loaders are async.
 
     A loader runs in the task of its caller, unless `background_load` is set. If that task is cancelled, a waiting
-    caller loads instead. A write or an invalidation that is cancelled continues in the background. Each event loop has
-    its own connection and near cache.
+    caller loads instead. With `background_load`, the loader continues for up to `lease` plus five times `timeout`.
+
+    A write or an invalidation that is cancelled continues in the background. Each event loop has its own connection
+    and near cache.
     """
 
     @overload
@@ -82,6 +84,9 @@ class AsyncCache(BaseCache[V]):
         return batch.by_key(values)
 
     async def set(self, key: Key, value: V | None, *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()) -> None:
+        """If its task is cancelled, it continues, and is never repeated. Until it is confirmed, its key is a miss in
+        this process. It undoes no later change of this process, but may remove the value of a later `set` through
+        another cache object. Its key is removed if it fails, or its event loop stops."""
         await self.set_many({key: value}, ttl=ttl, soft_ttl=soft_ttl, tags=tags)
 
     async def set_many(

@@ -27,6 +27,26 @@ class Cache(BaseCache[V]):
 
     `urls` are any-key ports, of which a random one is used. `name` is the prefix of the keys. `type` is that of the
     values, such as a dataclass. The cache connects at its first use, and may be used by all threads and after `fork`.
+
+    The caches of a process (with asyncio, of an event loop) share a connection if their URLs and `timeout` are equal,
+    and all or none have a near cache. Copies of a cache in one process share their near cache and statistics.
+
+    Values, with the codecs "msgpack" and "json":
+
+    - All but plain data need their exact type. `Any`, `Self`, a base class or a union of dataclasses is not enough.
+    - A value keeps its time zone, its enums, a `Counter` or `defaultdict`, and the fields that `__post_init__` or a
+      validator has set; these still run at each read.
+    - There are two conversions: tuples become lists unless the type says otherwise, also in the call that loads. Fixed
+      time zones of other libraries become a `datetime.timezone`.
+    - A dataclass or model with `__post_init__` or validators is stored twice, so it is larger and slower to read. A
+      read is a miss if a field has another type in the reading program, or if that code adds or drops nested objects
+      of such classes. Other values are decoded as the type that the reading program declares.
+    - A field that was removed from a class stays removed.
+    - A `datetime` outside UTC is slower to read, which matters for thousands of rows. Convert these to UTC.
+    - Import the module of an enum before you read it without its type. Otherwise you get its plain value, with a
+      warning.
+    - A value that cannot be restored is not cached: a time in a zone of dateutil, a `defaultdict` with a lambda, or a
+      dataclass with an `InitVar`.
     """
 
     @overload
@@ -65,7 +85,27 @@ class Cache(BaseCache[V]):
         process, and is not stored. None is stored for `not_found_ttl`. If the cluster is unavailable, the result is
         not stored, and `Overloaded` is raised if too many loaders are running. If a loader asks for its own key, the
         inner loader runs at once, and its result is not stored. A result that the codec cannot restore is returned,
-        with a warning in the log.
+        with a warning in the log. So is that of a key above 448 KiB; use a hash instead.
+
+        A `gevent.Timeout` or the exception of a signal handler reaches only its caller, and a waiting caller loads
+        instead. A slow signal handler that has interrupted a call can delay or fail the calls of other threads.
+
+        A result is still stored up to an hour after `lease` has ended, unless the key was written or invalidated. It
+        is dropped if the Rust library loads the key meanwhile, or if the loader lets no other thread or greenlet run.
+        A slow reload is stored only if the old value still exists, has the same tags, and was stored by this package.
+        A slow load of a missing key stores a placeholder, which is a miss for caches, but blocks `SET NX`. If its
+        process dies, it expires within `lease` plus 15 seconds.
+
+        To end a possible deadlock, a waiting caller runs its own loader:
+
+        - at once, if loaders in one process read each other's keys, or if `Cache` blocks the event loop in which
+          `AsyncCache` loads;
+        - after 2 seconds, if the loader of a batch waits for a load in another process;
+        - after about 1.5 seconds, if a loader in this process waits for a pool, which its waiters may hold. At most
+          four callers do, and the first result serves all. A pool is a queue, semaphore or condition of the standard
+          library, as in SQLAlchemy, or an `asyncio.Lock`. A `threading.Lock` does not count, nor does a wait in
+          another thread or in a `TaskGroup`;
+        - after `lease` in any other case.
         """
         name = self._prefix + encode_key(key)
         value: R = self._last_core.get_near(name, self._codec)
@@ -84,7 +124,11 @@ class Cache(BaseCache[V]):
         tags: Tags = (),
     ) -> dict[K, V]:
         """Like `get_or_load`. The loader gets the keys to load, and leaves out those without a value. Its exception
-        reaches only the callers that have asked for all those keys."""
+        reaches only the callers that have asked for all those keys; the others load again.
+
+        If the loader also returns keys that were not requested, such as "alice" for "Alice", those that it leaves out
+        are not cached. A loader that returns more rows on purpose can map the missing keys to None.
+        """
         batch, core = Batch(self, keys), self._core()
         load = batch.loader(loader)
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
@@ -97,7 +141,8 @@ class Cache(BaseCache[V]):
     def set(self, key: Key, value: V | None, *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()) -> None:
         """Stores a value. After a change of the source use `delete`: two writers could reach the source and the
         cache in different orders. Raises `NotDone` or `InDoubt` if the cluster is unavailable. If the value
-        cannot be stored, the old one is removed."""
+        cannot be stored, the old one is removed, as it is if a signal or `gevent.Timeout` interrupts the call. Raises
+        `TypeError` if the value does not fit the codec or the type."""
         self.set_many({key: value}, ttl=ttl, soft_ttl=soft_ttl, tags=tags)
 
     def set_many(self, values: Mapping[K, V | None], *, ttl: Ttl = ..., soft_ttl: Ttl = ..., tags: Tags = ()) -> None:
@@ -157,7 +202,17 @@ class Cache(BaseCache[V]):
 
         `key` and `tags` may be functions of the same arguments; the result of `key` replaces the arguments in the key.
         `name` replaces the module and name of the function there. `type` replaces its return annotation, and
-        `codec` that of the cache.
+        `codec` that of the cache. Lambdas and bound methods need `name`, and so does each closure of a factory.
+
+        The arguments in a key may be plain data, sets, dates, decimals, paths, UUIDs, enums, dataclasses and pydantic
+        models. Subclasses of dates and UUIDs count as the standard types. Others raise `TypeError`, including `cls`,
+        the `self` of an ordinary class, and subclasses of dict.
+
+        For a method, `shop.price.invalidate("USD")` and `Shop.price.invalidate(shop, "USD")` are equal. Use the second
+        form if another decorator wraps the method and the key depends on `self`: the first then raises `TypeError`.
+
+        A loader in the background gets the original arguments with `key`, or after a cancellation. Do not change them
+        after the call.
         """
 
         def decorate(function: Callable[P, R]) -> CachedFunction[P, R, bool]:
@@ -185,7 +240,7 @@ class Cache(BaseCache[V]):
 
     def close(self) -> None:
         """Closes the connection, unless other caches use it; a later call opens another. Raises `InDoubt` if
-        invalidations remain unconfirmed."""
+        invalidations remain unconfirmed. It first waits for the loaders in the background."""
         cores = self._state().cores
         with contextlib.ExitStack() as closing:
             # A signal handler leaves the core of the interrupted call open.

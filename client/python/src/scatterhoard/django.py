@@ -98,6 +98,14 @@ def _strict_users(params: dict[str, Any]) -> list[str]:
 
 
 class ScatterhoardCache(BaseCache):
+    """The interface of Django's caches, and most of that of django-redis.
+
+    If `aset`, `aset_many`, `aincr_version` or an async removal is cancelled while it waits for Django's thread, it
+    never runs, and its keys are removed. An `aset` that has begun to connect or send continues, as `AsyncCache.set`.
+
+    A reload that outlasts `lease` replaces a time to live that was set meanwhile.
+    """
+
     def __init__(self, location: str | Sequence[str], params: dict[str, Any]) -> None:
         super().__init__(params)
         urls = [url.strip() for url in re.split("[;,]", location)] if isinstance(location, str) else list(location)
