@@ -25,7 +25,10 @@ export interface LoadOptions extends SetOptions {
 }
 
 export interface LoaderContext {
-  /** Aborts after the signal of the call, but only if the result cannot be stored, or the loader seems to hang. */
+  /**
+   * Aborts once the caller has left and the loader has run for `leaseMs` plus five times `timeoutMs`. A load that
+   * cannot be stored, as in an outage, is aborted with its call.
+   */
   signal: AbortSignal;
 }
 
@@ -53,6 +56,17 @@ export class Cache<Value = unknown> {
   /**
    * Returns the cached value, or loads it once for all processes. Without the cluster, it loads and caches nothing.
    * Rejects with the error of the loader, the reason of the signal, `WrongServer` or `Overloaded`.
+   *
+   * - The error of a loader also reaches the callers in this process that waited before it started, and have asked for
+   *   all its keys. The others load again.
+   * - A loader that another signal aborts rejects only its caller, and a waiting caller loads instead. That applies to
+   *   a thrown string, a `TimeoutError`, and an error with "abort" or "cancel" in its class, name or message, also
+   *   inside `cause` or `errors`.
+   * - A result is still stored up to an hour after `leaseMs`, unless the key was written or invalidated, the Rust
+   *   library has loaded it, or the event loop was blocked at the end of the lease. For a missing key, such a load
+   *   stores a placeholder, which blocks `SET NX`.
+   * - A call inside a loader waits at most a second for another load of its key. Then it loads without caching. Other
+   *   deadlocks last for `leaseMs`.
    */
   async getOrLoad<Loaded extends Value | undefined>(
     key: Key,
@@ -68,7 +82,10 @@ export class Cache<Value = unknown> {
     return (await this.#load([name], { loader: loadOne, lifetime, signal: options?.signal })).get(name);
   }
 
-  /** Like `getOrLoad`. The loader gets the missing keys, perhaps in several calls. Keys without a value are left out. */
+  /**
+   * Like `getOrLoad`. The loader gets the missing keys, perhaps in several calls. Keys without a value are left out.
+   * Their absence is not cached if the loader returns other keys instead, such as "ada" for "Ada".
+   */
   async getOrLoadMany<K extends Key>(
     keys: Iterable<K>,
     loader: (missing: K[], context: LoaderContext) => Awaitable<ReadonlyMap<Key, Value | undefined>>,
