@@ -41,7 +41,10 @@
 //! | `pending` | | ids as values of columns; `scatterhoard-writes` enables it | |
 //! | `suite` | | conformance tests for your own levels | |
 //!
-//! Needs a tokio runtime. The minimum supported Rust version is the `rust-version` of the manifest; it is
+//! Needs a tokio runtime. A cache or `Cluster` may outlive it: the next request restarts its background tasks. A
+//! current-thread runtime that is kept, but no longer runs, blocks them.
+//!
+//! The minimum supported Rust version is the `rust-version` of the manifest; it is
 //! raised only with a new minor version. Public types follow semantic versioning.
 //!
 //! # Upgrading

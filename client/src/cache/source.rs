@@ -161,7 +161,11 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// Combines this cache with a source.
     ///
     /// From now on, an entry that an older version of `V` wrote without one of the current fields is a miss,
-    /// for all clones of this cache. See [`Codec::adds_fields`](crate::codec::Codec::adds_fields).
+    /// for all clones of this cache. See [`Codec::adds_fields`](crate::codec::Codec::adds_fields). That applies to MessagePack
+    /// and JSON. A field that `skip_serializing_if` omits does not count.
+    ///
+    /// Two versions that each have a field that the other lacks replace each other's entries. So while both run,
+    /// as after a field was renamed, each read can cost a load.
     #[must_use]
     pub fn with_source<S: DataSource<K, V>>(&self, source: S) -> SourcedCache<K, V, S> {
         self.levels().attach_source();

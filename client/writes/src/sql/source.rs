@@ -69,6 +69,9 @@ const PROVISIONAL_TTL: Duration = Duration::from_secs(1);
 ///
 /// A store writes all fields, and so overwrites the changes of others since the load. Apart from that, an unchanged field leaves
 /// its column as it is: if it may hold only a part of it, such as a struct of a document, the store reads the row first.
+/// It skips that read if all writable fields are plain: numbers, texts, decimals, UUIDs or times of chrono, without serde's
+/// conversions, in columns without a default like `now()`. If the read fails, or takes 2 s with `write_behind`, it writes the
+/// fields as they are, with a warning. A changed document is replaced as a whole.
 ///
 /// With [`with_pending`](Self::with_pending) or [`write_behind`](Self::write_behind), a loaded row includes its pending
 /// operations. Unless they only increase counters, it is cached for one second, because the database may reject them.
