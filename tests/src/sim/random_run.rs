@@ -3,6 +3,19 @@
 //!
 //! The seed selects each setting independently. Faults stay within the product's guarantees: a host may lose its
 //! memory only while other copies have its data. All other faults occur without this condition, and concurrently.
+//!
+//! - Some clients read only after the node has received their whole pipeline. With `divide=true`, pipelines also have
+//!   divided transactions, and scripts that must be rolled back.
+//! - Protected databases are checked strictly while the others evict.
+//! - With `forced-compression`, each replica compresses other strings, and dictionaries change often.
+//! - Half of the seeds have `slow-links=true`: the nodes treat their links as slow, so log entries overlap. Other runs, and
+//!   scenarios without `.slow_links(true)`, have overlap only while a fault delays messages. The counts `overlap: …` show
+//!   which work met entries in flight. The leader asserts that drafted and applied replies agree.
+//! - `links=single`, `oneway`, `udp`, `inbound` or `outbound` selects the lasting fault of the network at the end.
+//! - With `new-addresses=true`, nodes return at other peer addresses.
+//! - In a third of the runs with outages, unequal nodes are filled until `-OOM` at the end, and restart. A client must be
+//!   able to delete afterwards.
+//! - Half of the runs end with the operator of `sim/operator.rs`.
 
 mod broken_links;
 mod busy_reshape;
