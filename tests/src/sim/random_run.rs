@@ -13,8 +13,8 @@
 //!   which work met entries in flight. The leader asserts that drafted and applied replies agree.
 //! - `links=single`, `oneway`, `udp`, `inbound` or `outbound` selects the lasting fault of the network at the end.
 //! - With `new-addresses=true`, nodes return at other peer addresses.
-//! - In a third of the runs with outages, unequal nodes are filled until `-OOM` at the end, and restart. A client must be
-//!   able to delete afterwards.
+//! - In a third of the runs, unequal nodes are filled until `-OOM` at the end, and restart. A client must be able to delete
+//!   afterwards.
 //! - Half of the runs end with the operator of `sim/operator.rs`.
 
 mod broken_links;
