@@ -55,7 +55,8 @@ impl<S: TransactionalSink> BucketWorker<S> {
         // First, because nothing shows the loss afterwards.
         self.shared.count_outdated_receipt();
         self.report(
-            "the database has lost batches that it had committed: it was restored or emptied, or has failed over",
+            "the database has lost batches that it had committed: it was restored or emptied, or has failed over; \
+             or this queue has written to another database before",
         )
         .await;
         let empty = Batch { token, number: confirmed, rows: Arc::default() };
