@@ -9,6 +9,7 @@
 //! rolled back, and repeated in the next batch with its own limits.
 
 mod completion;
+mod growth;
 mod reads;
 
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use scatterhoard_store::{EXPANSION_COST, LeaseToken, Overlay, Read, Write};
 
 pub(crate) use self::completion::complete_runs;
 use self::completion::{Results, Submitted};
+use self::growth::Growth;
 use super::job_request::{JobRequest, Request};
 use super::local_read::LocalRead;
 use super::round::{Round, WRITES_BYTES_MAX};
@@ -86,8 +88,9 @@ struct Work {
     /// Reads that are long or need a confirmation by a majority, with their slot.
     reads: Vec<(Option<Slot>, JobItem)>,
     sequence: Sequence,
-    /// True if a step may create a collection that is much larger than the step.
+    /// True if a step may create a collection, or copy a string, that is much larger than the step.
     creates_collection: bool,
+    growth: Growth,
     /// The positions of the sequence's commands in the request of a peer.
     positions: Vec<u32>,
     submitted: Option<Submitted>,
@@ -171,10 +174,11 @@ impl Run {
         write: &Write<'_>,
         bytes: usize,
     ) -> Joined {
-        // The cost of a write cannot be estimated before the steps that create its collection are applied.
+        // The cost of a write cannot be estimated before the steps that create its value are applied.
         let must_wait = |work: &Work| {
             !work.reads.is_empty()
-                || work.creates_collection && write.depends_on_size()
+                || work.creates_collection
+                    && (write.depends_on_size() || write.replied_key().is_some())
                 || work.sequence.is_job() && !self.fits_into_job(write, bytes)
         };
         if self.work.as_deref().is_some_and(must_wait) {
@@ -198,6 +202,7 @@ impl Run {
         if let Some(joined) = self.write_now(round, &[slot], &admitted, bytes) {
             return joined;
         }
+        round.writes_bytes += self.returned_bytes(slot, write);
         self.queue_step(round, slot, admitted, bytes);
         self.work.iter_mut().for_each(|it| it.sequence.steps.add_weight(expansion_bytes));
         Joined::Queued { is_counted: true }
@@ -253,6 +258,22 @@ impl Run {
         Some(joined)
     }
 
+    /// Estimated size of the string or the batch in the reply to the next step. It needs the write as it was parsed: the
+    /// admitted form depends on the cluster version.
+    #[inline]
+    fn returned_bytes(&self, slot: Slot, write: &Write<'_>) -> usize {
+        let stored_bytes = if write.replied_key().is_some() {
+            self.partition.store.lock().values_bytes(write)
+        } else if let Write::UpdatePending { request, .. } = write
+            && scatterhoard_pending::Request::has_long_reply(request)
+        {
+            self.partition.store.lock().slot_usage(slot).pending_bytes
+        } else {
+            return 0;
+        };
+        stored_bytes + self.work.as_ref().map_or(0, |work| work.growth.estimate(slot))
+    }
+
     fn queue_step(
         &mut self,
         round: &mut Round,
@@ -262,19 +283,14 @@ impl Run {
     ) {
         let (partition, work) = (&self.partition, self.work.get_or_insert_default());
         let (write, before) = (admitted.write(), work.sequence.steps.bytes());
-        let (weight, mut reply_bytes) = partition.cost(write);
+        let (weight, reply_bytes) = partition.cost(write);
         // The estimate does not know the elements that earlier steps add.
         let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
         work.creates_collection |= write.creates_collection();
-        if write.replied_key().is_some() {
-            reply_bytes += partition.store.lock().values_bytes(write);
-        }
-        if let Write::UpdatePending { request, .. } = write
-            && scatterhoard_pending::Request::has_long_reply(request)
-        {
-            reply_bytes += partition.store.lock().slot_usage(slot).pending_bytes;
-        }
+        // The work includes the zeros with which a write extends a string.
+        work.growth.add(slot, write.work_bytes());
         work.sequence.steps.push(slot, admitted, bytes);
+        work.growth.add(slot, work.sequence.steps.bytes() - before);
         work.sequence.steps.add_weight(weight);
         work.positions.extend(round.context.peer.is_some().then_some(round.position));
         round.has_long_command = weight >= WRITES_BYTES_MAX;

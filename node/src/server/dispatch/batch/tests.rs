@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_cluster::{Responder, SystemNet};
+use scatterhoard_pending::{RequestV2, WorkerId};
 use scatterhoard_resp::{Args, Decoded, Protocol};
 use scatterhoard_ring::Generation;
 use scatterhoard_store::{RequestId, UnixMillis};
@@ -119,6 +120,77 @@ async fn writes_with_large_replies_fill_a_batch() {
     let mut batch = new_batch(&node, Origin::Cluster);
     add_all(&mut batch, &request(&[b"GETEX", b"k", b"PERSIST"]));
     assert!(batch.is_full());
+    node.shutdown().await;
+}
+
+fn words(line: &str) -> Vec<&[u8]> {
+    line.split(' ').map(str::as_bytes).collect()
+}
+
+/// Returns true if these requests share a round when they need the log. They use the partition of `key`.
+fn share_a_round(node: &Node, key: &[u8], buffer: &[u8]) -> bool {
+    let mut batch = new_batch(node, Origin::Cluster);
+    let location = DatabaseSlot { database: batch.database, slot: Slot::for_key(key) };
+    // After a read, even a sole replica queues its writes.
+    batch.runs.push(Run::with_lost_lease(batch.routes.led_partition_of(location).unwrap()));
+    let mut decoder = decoder();
+    let mut at = 0;
+    while let Ok(Decoded::Request(request)) = decoder.decode(&buffer[at..]) {
+        let range = at..at + request.bytes_consumed();
+        at = range.end;
+        let command = scatterhoard_command::parse(request.args(), batch.round.wall).unwrap();
+        if batch.is_full()
+            || batch.add(Request::Command(request.args(), &command), range) != Queued::Added
+        {
+            return false;
+        }
+    }
+    true
+}
+
+#[tokio::test]
+async fn replies_with_a_string_that_their_round_creates_end_that_round() {
+    let node = node().await;
+    let value = "v".repeat(50_000);
+    assert_eq!(done(&node, &words(&format!("SET {{k}}source {value}"))).await, b"+OK\r\n");
+    let is_shared = |first: &[u8], then: &str| {
+        share_a_round(&node, b"k", &[first, &request(&words(then)).repeat(300)].concat())
+    };
+    let creations = [
+        request(&words(&format!("SET k {value}"))),
+        request(&words(&format!("APPEND k {}", &value[..100]))).repeat(500),
+        request(&words("SETRANGE k 50000 v")),
+        request(&words("SETBIT k 400000 1")),
+        request(&words("BITFIELD k SET u8 400000 1")),
+        request(&words("COPY {k}source k")),
+        request(&words("RENAME {k}source k")),
+    ];
+    for then in ["GETEX k PERSIST", "SET k v NX GET"] {
+        assert!(is_shared(&request(&words("SET k short")), then), "{then}");
+        assert_eq!(creations.each_ref().map(|it| is_shared(it, then)), [false; 7], "{then}");
+    }
+    assert!(is_shared(&creations[0], "GETEX other PERSIST"));
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn replies_with_a_large_batch_of_a_queue_end_their_round() {
+    let node = node().await;
+    assert_eq!(done(&node, &words("SET k v")).await, b"+OK\r\n");
+    let put = format!(r#"HOARD.WRITE q t {{"id":1}} PUT {{"v":"{}"}}"#, "v".repeat(50_000));
+    let put = words(&put);
+    let parsed = scatterhoard_command::parse(Args::from(&put), UnixMillis::new(1));
+    let Ok(scatterhoard_command::Command::Write(write)) = parsed else { panic!("no write") };
+    let bucket = write.bucket().unwrap();
+    let mut take = Vec::new();
+    RequestV2::Take { worker: WorkerId(1), lease_ms: 1000, rows_max: 9, error: "" }
+        .encode(&mut take);
+    let takes = request(&[b"HOARD.PENDING", bucket, &take]).repeat(300);
+    assert!(share_a_round(&node, bucket, &takes), "the bucket is empty");
+
+    let in_its_round = share_a_round(&node, bucket, &[&request(&put)[..], &takes].concat());
+    assert_eq!(done(&node, &put).await, b"+OK\r\n");
+    assert_eq!([in_its_round, share_a_round(&node, bucket, &takes)], [false; 2]);
     node.shutdown().await;
 }
 
