@@ -6,14 +6,14 @@ import { programs } from "./support/manual.js";
 import { Node, PATIENCE_MS } from "./support/servers.js";
 
 const node = await new Node(0).ready();
-const database = new Database([`${node.url}/1`]);
+const database = new Database([`${node.url}/0`]);
 const worker = database.startWorker();
 after(() => Promise.all([node.kill(), worker.kill()]));
 
 test("the examples of the manual print what their comments say", async () => {
   assert.equal(programs.length, 4);
   for (const program of programs) {
-    const code = program.replace('"redis://127.0.0.1:8001/1"', `"${node.url}/1", timeoutMs: ${PATIENCE_MS}`);
+    const code = program.replace('"redis://127.0.0.1:8001/0"', `"${node.url}/0", timeoutMs: ${PATIENCE_MS}`);
     assert.doesNotMatch(code, /:8001/);
     const [, printed = ""] = /console\.log.* \/\/ (.*)/.exec(code) ?? [];
     assert.equal(await run(process.execPath, ["--input-type=module", "-e", code]), printed);

@@ -45,8 +45,8 @@ def from_git(tmp_path):
 
 def test_the_first_example_of_the_manual_runs(from_wheel, node):
     example = (ROOT / "docs/library/python.md").read_text().split("```python")[1].split("```")[0]
-    program = example.replace("redis://127.0.0.1:8001/1", node.url(1)).replace("ttl=", f"timeout={PATIENCE}, ttl=")
-    assert node.url(1) in program
+    program = example.replace("redis://127.0.0.1:8001/0", node.url(0)).replace("ttl=", f"timeout={PATIENCE}, ttl=")
+    assert node.url(0) in program
     check = "assert user(17) == user(17) == 'Ada' and users.stats().loads == 2"
     subprocess.run([sys.executable, "-c", program + check], env=from_wheel, check=True)
 

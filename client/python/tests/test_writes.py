@@ -80,7 +80,7 @@ def pending_likes(node, name):
 def example(part, url, queue):
     """Returns the example of the manual that contains this part."""
     (program,) = (it for it in re.findall(r"```python\n(.*?)```", MANUAL, re.DOTALL) if part in it)
-    arguments = '"redis://127.0.0.1:8001/1", queue="default"'
+    arguments = '"redis://127.0.0.1:8001/0", queue="default"'
     assert arguments in program
     return program.replace(arguments, f"{url!r}, {queue!r}, timeout={PATIENCE}")
 
