@@ -21,7 +21,7 @@ reset = { prefixes = ["post:"] }
 
 
 def execute_in_sqlite(file: Path, sql: str) -> list[tuple[Any, ...]]:
-    with contextlib.closing(sqlite3.connect(file, PATIENCE, isolation_level=None)) as connection:
+    with contextlib.closing(sqlite3.connect(file, timeout=PATIENCE, isolation_level=None)) as connection:
         return connection.execute(sql).fetchall()
 
 
