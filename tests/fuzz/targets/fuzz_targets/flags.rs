@@ -12,5 +12,6 @@ mod config {
 }
 
 use scatterhoard_node::settings::units;
+use scatterhoard_transfer::remote;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| config::fuzz::flags(input));

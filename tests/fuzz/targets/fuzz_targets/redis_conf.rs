@@ -11,5 +11,6 @@ mod config {
 }
 
 use scatterhoard_node::settings::units;
+use scatterhoard_transfer::remote;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| config::redis_conf::fuzz::file(input));
