@@ -1,4 +1,6 @@
 //! Growth of values by the queued steps of a run. The store does not show it yet, but the replies of later steps have it.
+//!
+//! The steps of other runs are not included.
 
 use scatterhoard_ring::Slot;
 
@@ -6,7 +8,7 @@ use scatterhoard_ring::Slot;
 const COUNTERS_COUNT: usize = 32;
 
 /// Only this part of the growth counts, because most steps replace a value. So a round has room for hundreds of short writes
-/// to one key, and its replies exceed their estimate at most by this factor.
+/// to one key, and the growth exceeds its estimate at most by this factor.
 const COUNTED_PARTS: usize = 8;
 
 #[derive(Default)]
