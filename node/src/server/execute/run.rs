@@ -9,8 +9,8 @@
 //! rolled back, and repeated in the next batch with its own limits.
 
 mod completion;
-mod growth;
 mod reads;
+mod returned_keys;
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use scatterhoard_store::{EXPANSION_COST, LeaseToken, Overlay, Read, Write};
 
 pub(crate) use self::completion::complete_runs;
 use self::completion::{Results, Submitted};
-use self::growth::Growth;
+use self::returned_keys::{ReturnedKeys, returns_bucket};
 use super::job_request::{JobRequest, Request};
 use super::local_read::LocalRead;
 use super::round::{Round, WRITES_BYTES_MAX};
@@ -90,7 +90,7 @@ struct Work {
     sequence: Sequence,
     /// True if a step may create a collection, or copy a string, that is much larger than the step.
     creates_collection: bool,
-    growth: Growth,
+    returned_keys: ReturnedKeys,
     /// The positions of the sequence's commands in the request of a peer.
     positions: Vec<u32>,
     submitted: Option<Submitted>,
@@ -113,8 +113,13 @@ impl Run {
 
     #[cfg(test)]
     pub(crate) fn with_lost_lease(partition: &Arc<Partition>) -> Self {
+        Self { has_lost_lease: true, ..Self::with_lease(partition) }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn with_lease(partition: &Arc<Partition>) -> Self {
         let lease = Some(partition.lease(tokio::time::Instant::now()).expect("it leads"));
-        Self { lease, has_lost_lease: true, ..Self::new(partition) }
+        Self { lease, ..Self::new(partition) }
     }
 
     /// Returns true if a command waits for its result.
@@ -174,12 +179,15 @@ impl Run {
         write: &Write<'_>,
         bytes: usize,
     ) -> Joined {
+        let is_repeated =
+            self.work.as_ref().is_some_and(|it| it.returned_keys.are_repeated_by(write));
         // The cost of a write cannot be estimated before the steps that create its value are applied.
         let must_wait = |work: &Work| {
             !work.reads.is_empty()
                 || work.creates_collection
                     && (write.depends_on_size() || write.replied_key().is_some())
-                || work.sequence.is_job() && !self.fits_into_job(write, bytes)
+                || (is_repeated || work.sequence.is_job())
+                    && !(self.fits_into_job(write, bytes) && self.can_be_job(work))
         };
         if self.work.as_deref().is_some_and(must_wait) {
             return Joined::NextRun;
@@ -204,7 +212,11 @@ impl Run {
         }
         round.writes_bytes += self.returned_bytes(slot, write);
         self.queue_step(round, slot, admitted, bytes);
-        self.work.iter_mut().for_each(|it| it.sequence.steps.add_weight(expansion_bytes));
+        if let Some(work) = &mut self.work {
+            work.sequence.steps.add_weight(expansion_bytes);
+            work.sequence.measures_replies |= is_repeated;
+            work.returned_keys.add(write);
+        }
         Joined::Queued { is_counted: true }
     }
 
@@ -262,16 +274,13 @@ impl Run {
     /// admitted form depends on the cluster version.
     #[inline]
     fn returned_bytes(&self, slot: Slot, write: &Write<'_>) -> usize {
-        let stored_bytes = if write.replied_key().is_some() {
+        if write.replied_key().is_some() {
             self.partition.store.lock().values_bytes(write)
-        } else if let Write::UpdatePending { request, .. } = write
-            && scatterhoard_pending::Request::has_long_reply(request)
-        {
+        } else if returns_bucket(write) {
             self.partition.store.lock().slot_usage(slot).pending_bytes
         } else {
-            return 0;
-        };
-        stored_bytes + self.work.as_ref().map_or(0, |work| work.growth.estimate(slot))
+            0
+        }
     }
 
     fn queue_step(
@@ -287,10 +296,7 @@ impl Run {
         // The estimate does not know the elements that earlier steps add.
         let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
         work.creates_collection |= write.creates_collection();
-        // The work includes the zeros with which a write extends a string.
-        work.growth.add(slot, write.work_bytes());
         work.sequence.steps.push(slot, admitted, bytes);
-        work.growth.add(slot, work.sequence.steps.bytes() - before);
         work.sequence.steps.add_weight(weight);
         work.positions.extend(round.context.peer.is_some().then_some(round.position));
         round.has_long_command = weight >= WRITES_BYTES_MAX;
@@ -341,13 +347,14 @@ impl Run {
     }
 
     #[inline(never)]
+    fn can_be_job(&self, Work { reads, sequence, .. }: &Work) -> bool {
+        let mut writes = sequence.steps.writes();
+        sequence.is_job() || reads.is_empty() && writes.all(|it| self.fits_into_job(it.write(), 0))
+    }
+
+    #[inline(never)]
     fn add_to_job(&mut self, round: &mut Round, request: Request<'_>) -> Joined {
-        let can_be_job = |Work { reads, sequence, .. }: &Work| {
-            let mut writes = sequence.steps.writes();
-            sequence.is_job()
-                || reads.is_empty() && writes.all(|it| self.fits_into_job(it.write(), 0))
-        };
-        if !self.work.as_deref().is_none_or(can_be_job) {
+        if !self.work.as_deref().is_none_or(|work| self.can_be_job(work)) {
             return Joined::NextRun;
         }
         if !self.check_leader(round) {

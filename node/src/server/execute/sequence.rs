@@ -11,10 +11,12 @@ use crate::partition::admission::{Admitted, AdmittedSteps};
 use crate::partition::job::Writes;
 use crate::server::request::Effect;
 
-/// Without items, the steps are logged as they are. Otherwise all commands are one job.
+/// The steps are logged as they are, unless all commands are one [job](Self::is_job).
 #[derive(Default)]
 pub(crate) struct Sequence {
     pub(crate) steps: AdmittedSteps,
+    /// True if even the steps alone are a job, which stops when their replies are too large.
+    pub(super) measures_replies: bool,
     /// Each with its index among all commands.
     items: Vec<(usize, JobItem)>,
 }
@@ -44,7 +46,7 @@ impl Sequence {
 
     #[inline]
     pub(crate) fn is_job(&self) -> bool {
-        !self.items.is_empty()
+        self.measures_replies || !self.items.is_empty()
     }
 
     /// The size of the requests.

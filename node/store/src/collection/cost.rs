@@ -62,9 +62,9 @@ impl Cost<'_, '_> {
     pub(crate) const fn extent(self) -> Extent {
         match self {
             Self::Part(extent) => extent,
-            Self::Named(count) => Extent::Returned(count as u64),
+            Self::Named { count, .. } => Extent::Returned(count as u64),
             Self::PoppedElement => Extent::Returned(1),
-            Self::Undelivered { count, .. } => Extent::Returned(count),
+            Self::Popped(count) | Self::Undelivered { count, .. } => Extent::Returned(count),
             Self::RemovedRange(_)
             | Self::DeletedEntries(_)
             | Self::TrimmedEntries(..)

@@ -51,7 +51,7 @@ impl<'a> MultiKeyWrite<'a> {
             Self::PopFirstList { keys, count, .. }
             | Self::PopFirstSortedSet { keys, count, .. } => write_description! {
                 keys: FirstOf(keys), value: Examined, memory: NotNeeded,
-                changed: UnlessEmpty, events: Own, cost: Part(Extent::Returned(count.unwrap_or(1))), version: First,
+                changed: UnlessEmpty, events: Own, cost: Popped(count.unwrap_or(1)), version: First,
             },
             Self::Store { to, source } => source.describe(to),
             Self::ReadGroups { keys, cursors, group, delivery }

@@ -65,10 +65,15 @@ pub(crate) enum Cost<'r, 'a> {
     WholeValue,
     /// It adds or removes this many elements, which are in its arguments.
     Arguments(usize),
-    /// It returns this many elements, whose names are in its arguments.
-    Named(usize),
+    /// It may return this many elements, whose names are in its arguments. `is_read`: it returns them, and may keep them.
+    Named {
+        count: usize,
+        is_read: bool,
+    },
     /// It removes and returns one element.
     PoppedElement,
+    /// It removes and returns at most this many elements.
+    Popped(u64),
     /// It processes this part of each of its collections.
     Part(Extent),
     /// It removes this range of a sorted set.
@@ -109,7 +114,7 @@ impl Cost<'_, '_> {
     pub(crate) const fn of_pop(count: Option<u64>) -> Self {
         match count {
             None => Self::PoppedElement,
-            Some(count) => Self::Part(Extent::Returned(count)),
+            Some(count) => Self::Popped(count),
         }
     }
 }
@@ -149,8 +154,9 @@ impl Write<'_> {
             | Cost::Image(_)
             | Cost::WholeValue
             | Cost::Arguments(_)
-            | Cost::Named(_)
+            | Cost::Named { .. }
             | Cost::PoppedElement
+            | Cost::Popped(_)
             | Cost::Part(_)
             | Cost::RemovedRange(_)
             | Cost::Undelivered { .. }
@@ -167,6 +173,18 @@ impl Write<'_> {
     #[inline]
     pub fn adds_long_numbers(&self) -> bool {
         matches!(self.describe().cost, Cost::LongNumber)
+    }
+
+    /// Returns true if the reply may have a long string or elements that the next write can return again.
+    #[must_use]
+    #[inline]
+    pub fn may_return_kept_data(&self) -> bool {
+        let WriteDescription { value, cost, .. } = self.describe();
+        match cost {
+            Cost::LongNumber | Cost::PoppedElement | Cost::Popped(_) => false,
+            Cost::Named { is_read, .. } => is_read,
+            _ => value == ValueUse::Returned || matches!(cost.extent(), Extent::Returned(_)),
+        }
     }
 
     /// Returns true if the write may create a collection that is much larger than its request.
@@ -216,11 +234,13 @@ impl Write<'_> {
         self.arguments_count() >= LONG_ARGUMENTS_COUNT_MIN
     }
 
+    /// Number of the elements that the arguments name.
+    #[must_use]
     #[inline]
-    pub(super) fn arguments_count(&self) -> usize {
+    pub fn arguments_count(&self) -> usize {
         match self.describe().cost {
             Cost::Arguments(count)
-            | Cost::Named(count)
+            | Cost::Named { count, .. }
             | Cost::DeletedEntries(count)
             | Cost::AddedRegisters { elements_count: count }
             | Cost::Stored { elements_count: count } => count,
@@ -233,6 +253,7 @@ impl Write<'_> {
             | Cost::Image(_)
             | Cost::WholeValue
             | Cost::PoppedElement
+            | Cost::Popped(_)
             | Cost::Part(_)
             | Cost::RemovedRange(_)
             | Cost::Undelivered { .. }
@@ -304,8 +325,9 @@ impl Reader<'_> {
             | Cost::AddedRegisters { .. }
             | Cost::MergedRegisters { .. }
             | Cost::Arguments(_)
-            | Cost::Named(_)
+            | Cost::Named { .. }
             | Cost::PoppedElement
+            | Cost::Popped(_)
             | Cost::Part(_)
             | Cost::RemovedRange(_)
             | Cost::DeletedEntries(_)

@@ -82,7 +82,8 @@ impl<'a> HashWrite<'a> {
             | Self::GetExpire { fields, .. }
             | Self::GetDelete { fields } => write_description! {
                 keys: One(key), value: Edited, memory: NotNeeded,
-                changed: UnlessEmpty, events: Own, cost: Named(fields.len()), version: First,
+                changed: UnlessEmpty, events: Own,
+                cost: Named { count: fields.len(), is_read: matches!(self, Self::GetExpire { .. }) }, version: First,
             },
         }
     }

@@ -56,13 +56,23 @@ fn new_batch(node: &Node, origin: Origin) -> Batch {
 }
 
 fn add_all(batch: &mut Batch, buffer: &[u8]) {
+    assert_eq!(add_while_possible(batch, buffer), buffer.len());
+}
+
+/// Returns the length of the requests that fit into the round.
+fn add_while_possible(batch: &mut Batch, buffer: &[u8]) -> usize {
     let (mut decoder, mut at) = (decoder(), 0);
     while let Ok(Decoded::Request(request)) = decoder.decode(&buffer[at..]) {
         let range = at..at + request.bytes_consumed();
-        at = range.end;
         let command = scatterhoard_command::parse(request.args(), batch.round.wall).unwrap();
-        assert_eq!(batch.add(Request::Command(request.args(), &command), range), Queued::Added);
+        if batch.is_full()
+            || batch.add(Request::Command(request.args(), &command), range) != Queued::Added
+        {
+            break;
+        }
+        at += request.bytes_consumed();
     }
+    at
 }
 
 async fn done(node: &Node, args: &[&[u8]]) -> Vec<u8> {
@@ -127,54 +137,77 @@ fn words(line: &str) -> Vec<&[u8]> {
     line.split(' ').map(str::as_bytes).collect()
 }
 
-/// Returns true if these requests share a round when they need the log. They use the partition of `key`.
-fn share_a_round(node: &Node, key: &[u8], buffer: &[u8]) -> bool {
+/// A batch that queues its writes for the partition of `key`. After a read, even a sole replica does so.
+fn queueing_batch(node: &Node, key: &[u8]) -> Batch {
     let mut batch = new_batch(node, Origin::Cluster);
     let location = DatabaseSlot { database: batch.database, slot: Slot::for_key(key) };
-    // After a read, even a sole replica queues its writes.
-    batch.runs.push(Run::with_lost_lease(batch.routes.led_partition_of(location).unwrap()));
-    let mut decoder = decoder();
-    let mut at = 0;
-    while let Ok(Decoded::Request(request)) = decoder.decode(&buffer[at..]) {
-        let range = at..at + request.bytes_consumed();
-        at = range.end;
-        let command = scatterhoard_command::parse(request.args(), batch.round.wall).unwrap();
-        if batch.is_full()
-            || batch.add(Request::Command(request.args(), &command), range) != Queued::Added
-        {
-            return false;
-        }
+    batch.runs.push(Run::with_lease(batch.routes.led_partition_of(location).unwrap()));
+    batch
+}
+
+/// The size of the replies in the first round of 100 requests, if `overtaking` is executed after they were queued. `#` is the
+/// number of a request, and `@` that of the next one. Commas separate commands.
+async fn first_round_bytes(node: &Node, repeated: &str, overtaking: &str) -> usize {
+    let mut batch = queueing_batch(node, b"k");
+    let lines = (0..100)
+        .map(|it| repeated.replace('#', &it.to_string()).replace('@', &(it + 1).to_string()));
+    let lines = Vec::from_iter(lines).join(",");
+    add_while_possible(
+        &mut batch,
+        &Vec::from_iter(lines.split(',').flat_map(|it| request(&words(it)))),
+    );
+    for line in overtaking.split(',') {
+        assert_ne!(done(node, &words(line)).await[0], b'-');
     }
-    true
+    let mut out = Vec::new();
+    batch.finish_for_peer(&mut out, |_, _| {}).await;
+    done(node, &words("FLUSHALL")).await;
+    out.len()
 }
 
 #[tokio::test]
-async fn replies_with_a_string_that_their_round_creates_end_that_round() {
+async fn a_value_that_grows_after_the_estimate_is_not_returned_without_limit() {
     let node = node().await;
-    let value = "v".repeat(50_000);
-    assert_eq!(done(&node, &words(&format!("SET {{k}}source {value}"))).await, b"+OK\r\n");
-    let is_shared = |first: &[u8], then: &str| {
-        share_a_round(&node, b"k", &[first, &request(&words(then)).repeat(300)].concat())
-    };
-    let creations = [
-        request(&words(&format!("SET k {value}"))),
-        request(&words(&format!("APPEND k {}", &value[..100]))).repeat(500),
-        request(&words("SETRANGE k 50000 v")),
-        request(&words("SETBIT k 400000 1")),
-        request(&words("BITFIELD k SET u8 400000 1")),
-        request(&words("COPY {k}source k")),
-        request(&words("RENAME {k}source k")),
-    ];
-    for then in ["GETEX k PERSIST", "SET k v NX GET"] {
-        assert!(is_shared(&request(&words("SET k short")), then), "{then}");
-        assert_eq!(creations.each_ref().map(|it| is_shared(it, then)), [false; 7], "{then}");
+    let value = "v".repeat(200_000);
+    let stream = "XADD k 1 f $,XGROUP CREATE k g 0,XREADGROUP GROUP g c STREAMS k >";
+    let hashes = Vec::from_iter((0..10).map(|it| format!("HSET {{k}}{it} f $"))).join(",");
+    let mut unlimited = Vec::new();
+    for (repeated, overtaking) in [
+        ("GETEX k PERSIST", "SET k $"),
+        ("SET k v NX GET", "SET k $"),
+        ("SETRANGE k 200000 v,GETDEL k", "DEL k"),
+        ("GETEX {k}# PERSIST,RENAME {k}# {k}@", "SET {k}0 $"),
+        ("HOARD.GET k LEASE 1000", "SET k $"),
+        ("HGETEX k PERSIST FIELDS 1 f", "HSET k f $"),
+        ("HGETEX {k}# PERSIST FIELDS 4 f f f f", &hashes),
+        ("LMOVE k k LEFT LEFT", "RPUSH k $"),
+        ("LMOVE {k}# {k}@ LEFT LEFT", "RPUSH {k}0 $"),
+        ("XCLAIM k g c 0 1", stream),
+        ("XAUTOCLAIM k g c 0 0", stream),
+        ("XREADGROUP GROUP g c STREAMS k 0", stream),
+        ("XGROUP SETID k g 0,XREADGROUP GROUP g c STREAMS k >", stream),
+    ] {
+        let bytes = first_round_bytes(&node, repeated, &overtaking.replace('$', &value)).await;
+        assert!(bytes > value.len(), "{repeated}: {bytes}");
+        unlimited.extend((bytes > 4 << 20).then_some(repeated));
     }
-    assert!(is_shared(&creations[0], "GETEX other PERSIST"));
+    assert_eq!(unlimited, [""; 0]);
     node.shutdown().await;
 }
 
 #[tokio::test]
-async fn replies_with_a_large_batch_of_a_queue_end_their_round() {
+async fn writes_that_return_short_values_share_a_round() {
+    let node = node().await;
+    for repeated in ["GETSET k 1", "GETEX k PERSIST", "GETEX {k}# PERSIST"] {
+        let keys = Vec::from_iter((0..100).map(|it| format!("{{k}}{it} 1"))).join(" ");
+        let bytes = first_round_bytes(&node, repeated, &format!("MSET k 1 {keys}")).await;
+        assert_eq!(bytes, 100 * "$1\r\n1\r\n".len(), "{repeated}");
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_round_takes_one_batch_from_a_bucket_and_counts_its_size() {
     let node = node().await;
     assert_eq!(done(&node, &words("SET k v")).await, b"+OK\r\n");
     let put = format!(r#"HOARD.WRITE q t {{"id":1}} PUT {{"v":"{}"}}"#, "v".repeat(50_000));
@@ -185,12 +218,13 @@ async fn replies_with_a_large_batch_of_a_queue_end_their_round() {
     let mut take = Vec::new();
     RequestV2::Take { worker: WorkerId(1), lease_ms: 1000, rows_max: 9, error: "" }
         .encode(&mut take);
-    let takes = request(&[b"HOARD.PENDING", bucket, &take]).repeat(300);
-    assert!(share_a_round(&node, bucket, &takes), "the bucket is empty");
+    let take = request(&[b"HOARD.PENDING", bucket, &take]);
+    assert_eq!(add_while_possible(&mut queueing_batch(&node, bucket), &take.repeat(2)), take.len());
 
-    let in_its_round = share_a_round(&node, bucket, &[&request(&put)[..], &takes].concat());
     assert_eq!(done(&node, &put).await, b"+OK\r\n");
-    assert_eq!([in_its_round, share_a_round(&node, bucket, &takes)], [false; 2]);
+    let mut batch = queueing_batch(&node, bucket);
+    add_all(&mut batch, &take);
+    assert!(batch.round.writes_bytes > 50_000);
     node.shutdown().await;
 }
 

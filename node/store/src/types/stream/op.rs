@@ -167,7 +167,7 @@ impl<'a> GroupWrite<'a> {
             },
             Self::Claim { ids, .. } => write_description! {
                 keys: One(key), value: Edited, memory: NotNeeded,
-                changed: Always, events: Own, cost: Named(ids.len()), version: First,
+                changed: Always, events: Own, cost: Named { count: ids.len(), is_read: true }, version: First,
             },
             Self::Acknowledge { ids } => write_description! {
                 keys: One(key), value: Edited, memory: NotNeeded,
