@@ -185,9 +185,8 @@ async fn send_request(client: &mut Client, rng: &mut StdRng, shared: &WorkloadSt
         return send_rare_request(client, rng, count).await;
     }
     if rng.random_range(0..12) == 0 {
-        let word = |at| format!("{}.{count}.{at},", client.number());
-        let actions = (0..PIPELINE_COUNT).map(|at| Action::append(APPEND_KEY, word(at))).collect();
-        let _told: Vec<CommandResult> = client.pipeline(actions).await;
+        let _told: Vec<CommandResult> =
+            client.pipeline(writes_to_one_key(client.number(), count)).await;
         return;
     }
     if client.uses_any_key_port() && rng.random_range(0..12) == 0 {
@@ -247,6 +246,15 @@ fn evictable_action(rng: &mut StdRng, count: u32) -> Action {
         3 => Action::delete(key),
         _ => Action::get(key),
     }
+}
+
+/// Appends stay steps. Swaps return the key repeatedly, so they become a job.
+fn writes_to_one_key(client: u32, count: u32) -> Vec<Action> {
+    let write = |at| match count % 4 {
+        0 => Action::swap(KEYS[0], format!("{client}.{count}.{at}")),
+        _ => Action::append(APPEND_KEY, format!("{client}.{count}.{at},")),
+    };
+    (0..PIPELINE_COUNT).map(write).collect()
 }
 
 fn random_action(rng: &mut StdRng, expiring_keys: bool, count: u32) -> Action {
