@@ -179,14 +179,14 @@ impl Run {
         write: &Write<'_>,
         bytes: usize,
     ) -> Joined {
-        let is_repeated =
-            self.work.as_ref().is_some_and(|it| it.returned_keys.are_repeated_by(write));
+        let must_measure =
+            self.work.as_ref().is_some_and(|it| it.returned_keys.must_measure(write));
         // The cost of a write cannot be estimated before the steps that create its value are applied.
         let must_wait = |work: &Work| {
             !work.reads.is_empty()
                 || work.creates_collection
                     && (write.depends_on_size() || write.replied_key().is_some())
-                || (is_repeated || work.sequence.is_job())
+                || (must_measure || work.sequence.is_job())
                     && !(self.fits_into_job(write, bytes) && self.can_be_job(work))
         };
         if self.work.as_deref().is_some_and(must_wait) {
@@ -214,7 +214,7 @@ impl Run {
         self.queue_step(round, slot, admitted, bytes);
         if let Some(work) = &mut self.work {
             work.sequence.steps.add_weight(expansion_bytes);
-            work.sequence.measures_replies |= is_repeated;
+            work.sequence.measures_replies |= must_measure;
             work.returned_keys.add(write);
         }
         Joined::Queued { is_counted: true }

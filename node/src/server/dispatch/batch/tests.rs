@@ -170,21 +170,24 @@ async fn a_value_that_grows_after_the_estimate_is_not_returned_without_limit() {
     let node = node().await;
     let value = "v".repeat(200_000);
     let stream = "XADD k 1 f $,XGROUP CREATE k g 0,XREADGROUP GROUP g c STREAMS k >";
-    let hashes = Vec::from_iter((0..10).map(|it| format!("HSET {{k}}{it} f $"))).join(",");
+    let ten = |line: &str| {
+        Vec::from_iter((0..10).map(|it| line.replace('k', &format!("{{k}}{it}")))).join(",")
+    };
     let mut unlimited = Vec::new();
     for (repeated, overtaking) in [
         ("GETEX k PERSIST", "SET k $"),
         ("SET k v NX GET", "SET k $"),
-        ("SETRANGE k 200000 v,GETDEL k", "DEL k"),
+        ("SETRANGE {k}# 200000 v,GETDEL {k}#", "DEL k"),
         ("GETEX {k}# PERSIST,RENAME {k}# {k}@", "SET {k}0 $"),
         ("HOARD.GET k LEASE 1000", "SET k $"),
         ("HGETEX k PERSIST FIELDS 1 f", "HSET k f $"),
-        ("HGETEX {k}# PERSIST FIELDS 4 f f f f", &hashes),
+        ("HGETEX {k}# PERSIST FIELDS 4 f f f f", &ten("HSET k f $")),
         ("LMOVE k k LEFT LEFT", "RPUSH k $"),
         ("LMOVE {k}# {k}@ LEFT LEFT", "RPUSH {k}0 $"),
         ("XCLAIM k g c 0 1", stream),
         ("XAUTOCLAIM k g c 0 0", stream),
         ("XREADGROUP GROUP g c STREAMS k 0", stream),
+        ("XREADGROUP GROUP g c STREAMS {k}# {k}# {k}# 0 0 0", &ten(stream)),
         ("XGROUP SETID k g 0,XREADGROUP GROUP g c STREAMS k >", stream),
     ] {
         let bytes = first_round_bytes(&node, repeated, &overtaking.replace('$', &value)).await;

@@ -1,35 +1,49 @@
 //! The keys and buckets whose data the steps of a run may return.
 //!
 //! The reply to a step is made when its entry is applied, and cannot be refused then. Its size is only estimated, because
-//! any client's earlier writes may still enlarge the value. So the steps of a run return each value once, and their replies
-//! are no larger than the data. A run that repeats one becomes a job, which measures its replies, or else it ends.
+//! any client's earlier writes may still enlarge the value. So only one step of a run may return a value that stays.
+//! With a second one, the run becomes a job, which measures its replies, or else it ends.
 
 use std::collections::BTreeSet;
 
 use scatterhoard_store::{Write, keys_of_write};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// It keeps hashes of the names. A collision counts as a repetition, which is only slower.
+use crate::server::execute::round::WRITES_BYTES_MAX;
+
 #[derive(Default)]
-pub(super) struct ReturnedKeys(BTreeSet<u64>);
+pub(super) struct ReturnedKeys {
+    /// A collision counts as a repetition, which is only slower.
+    hashes: BTreeSet<u64>,
+    /// Upper bound of the zeros with which the steps extend strings.
+    padding_bytes: usize,
+}
 
 impl ReturnedKeys {
     /// It needs the write as it was parsed: the admitted form depends on the cluster version.
     #[inline]
     pub(super) fn add(&mut self, write: &Write<'_>) {
+        self.padding_bytes += write.work_bytes();
         if is_repeatable(write) {
-            self.0.extend(hashes(write));
+            self.hashes.extend(hashes(write));
         }
     }
 
-    /// Returns true if the write may return the same data as an earlier one. Only the first may name several elements,
-    /// because the names could be equal.
+    /// Returns true if the reply to the next write has to be measured.
     #[inline]
-    pub(super) fn are_repeated_by(&self, write: &Write<'_>) -> bool {
-        !self.0.is_empty()
-            && is_repeatable(write)
-            && (write.arguments_count() > 1 || hashes(write).any(|it| self.0.contains(&it)))
+    pub(super) fn must_measure(&self, write: &Write<'_>) -> bool {
+        let may_repeat =
+            || may_repeat_itself(write) || hashes(write).any(|it| self.hashes.contains(&it));
+        is_repeatable(write)
+            && (self.padding_bytes >= WRITES_BYTES_MAX || !self.hashes.is_empty() && may_repeat())
     }
+}
+
+/// Returns true if the write may name an element or a key twice. Only the limit for one reply then applies.
+fn may_repeat_itself(write: &Write<'_>) -> bool {
+    let keys_count = keys_of_write(write).count();
+    write.arguments_count() > 1
+        || keys_count > 1 && BTreeSet::from_iter(hashes(write)).len() < keys_count
 }
 
 /// Returns true if the reply may be as long as the bucket of the write.
