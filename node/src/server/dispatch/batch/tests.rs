@@ -152,16 +152,16 @@ async fn first_round_bytes(node: &Node, repeated: &str, overtaking: &str) -> usi
     let lines = (0..100)
         .map(|it| repeated.replace('#', &it.to_string()).replace('@', &(it + 1).to_string()));
     let lines = Vec::from_iter(lines).join(",");
-    add_while_possible(
-        &mut batch,
-        &Vec::from_iter(lines.split(',').flat_map(|it| request(&words(it)))),
-    );
+    let buffer = Vec::from_iter(lines.split(',').flat_map(|it| request(&words(it))));
+    add_while_possible(&mut batch, &buffer);
     for line in overtaking.split(',') {
         assert_ne!(done(node, &words(line)).await[0], b'-');
     }
     let mut out = Vec::new();
-    batch.finish_for_peer(&mut out, |_, _| {}).await;
-    done(node, &words("FLUSHALL")).await;
+    batch.finish_and_wait(&buffer, &mut out).await;
+    for number in 0..=100 {
+        done(node, &words(&format!("DEL k {{k}}{number}"))).await;
+    }
     out.len()
 }
 
