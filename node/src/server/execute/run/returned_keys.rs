@@ -1,7 +1,7 @@
 //! The keys and buckets whose data the steps of a run may return.
 //!
 //! The reply to a step is made when its entry is applied, and cannot be refused then. Its size is only estimated, because
-//! any client's earlier writes may still enlarge the value. So only one step of a run may return a value that stays.
+//! any client's earlier writes may still enlarge the value. So each value that stays may be returned by one step of a run.
 //! With a second one, the run becomes a job, which measures its replies, or else it ends.
 
 use std::collections::BTreeSet;
