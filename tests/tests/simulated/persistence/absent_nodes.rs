@@ -40,6 +40,18 @@ fn a_short_fault_of_the_other_disks_does_not_let_the_sender_acknowledge_alone() 
 }
 
 #[test]
+fn always_does_not_acknowledge_with_one_copy_after_a_lasting_fault_of_the_other_disk() {
+    let mut cluster = builder(2, Always).partitions(1).replace_after(20 * SECOND).build(seed());
+    cluster.set("k", "v").acked();
+    cluster.end_processes(&[1, 2], Stop);
+    cluster.disk(2).fail(NewPartitionFiles);
+    [1, 2].into_iter().for_each(|node| cluster.restart(node));
+    cluster.wait(90 * SECOND);
+    assert_eq!(cluster.get("k").as_deref(), Some("v"));
+    assert!(!cluster.set("k", "w").is_acked(), "{Durability} it has one copy");
+}
+
+#[test]
 fn second_copies_avoid_a_link_that_is_cut_at_a_start() {
     let cluster = builder(3, EverySecond).replicas(2).partitions(6).build(seed());
     let mut it = Scenario::with(cluster, EverySecond);
