@@ -11,6 +11,7 @@ pub mod copy;
 pub mod failpoints;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+mod joint_change;
 mod leader_health;
 mod lease;
 mod log;

@@ -26,7 +26,7 @@ impl RaftTypeConfig for Types {
     type LeaderId = leader_id_adv::LeaderId<u64, ReplicaId>;
     type Vote = openraft::Vote<Self::LeaderId>;
     type Membership = Membership;
-    type MembershipEdit = openraft::ChangeMembers<ReplicaId, ReplicaNode>;
+    type MembershipEdit = crate::joint_change::NextMembership;
     type Payload = EntryPayload<Payload, Membership>;
     type Entry = Entry<Self::LeaderId, Self::Payload>;
     type AsyncRuntime = crate::runtime::Runtime;

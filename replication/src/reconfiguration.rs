@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use openraft::{ChangeMembers, Precondition};
 use scatterhoard_ring::{ClusterMap, Epoch, MemberState, NodeId, Placement, ReplicaId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{info, warn};
 
+use crate::joint_change::{self, Changes};
 use crate::leader_health::{Action, LeaderHistory, Successors, Symptoms, response_age};
-use crate::raft::{LogId, ReplicaNode, Types, epoch_of};
+use crate::raft::{LogId, ReplicaNode, epoch_of};
 use crate::replica::RaftReplica;
 
 /// Interval between checks while a step is pending.
@@ -423,25 +423,21 @@ async fn execute_step(
     match step {
         MembershipStep::Settled | MembershipStep::Wait => {}
         MembershipStep::FinishChange(voters) => {
-            return change_membership(group, ChangeMembers::ReplaceAllVoters(voters), guard).await;
+            return change_membership(group, Changes::ReplaceAllVoters(voters), guard).await;
         }
         MembershipStep::AddLearners(new_replicas) => {
-            return change_membership(
-                group,
-                ChangeMembers::AddNodes(nodes_of(&new_replicas)),
-                guard,
-            )
-            .await;
+            return change_membership(group, Changes::AddNodes(nodes_of(&new_replicas)), guard)
+                .await;
         }
         MembershipStep::ReplaceVoters { voters, leaving } => {
             // Removed voters keep their entry until the change is complete; openraft then deletes it.
             // Only the leader's entry gets the epoch: openraft restarts the replication to a follower whose entry changes.
             let changes = vec![
-                ChangeMembers::SetNodes(nodes_of(&[group.spec().replica].into())),
-                ChangeMembers::ReplaceAllVoters(voters),
-                ChangeMembers::RemoveNodes(leaving),
+                Changes::SetNodes(nodes_of(&[group.spec().replica].into())),
+                Changes::ReplaceAllVoters(voters),
+                Changes::RemoveNodes(leaving),
             ];
-            return change_membership(group, ChangeMembers::Batch(changes), guard).await;
+            return change_membership(group, Changes::Batch(changes), guard).await;
         }
         MembershipStep::TransferLeadership(successor) => {
             group.transfer_leadership(Some(successor)).await
@@ -450,17 +446,11 @@ async fn execute_step(
     true
 }
 
-async fn change_membership(
-    group: &RaftReplica,
-    changes: ChangeMembers<ReplicaId, ReplicaNode>,
-    guard: Option<LogId>,
-) -> bool {
+async fn change_membership(group: &RaftReplica, changes: Changes, guard: Option<LogId>) -> bool {
     let spec = group.spec();
     group.end_sole();
     let sole_voter_guard = group.expect_second_voter();
-    let guard = Precondition::<Types>::LastMembershipLogId { last_membership_log_id: guard };
-    let changed = group.raft().change_membership_if(changes, false, [guard]).await;
-    match changed {
+    match joint_change::commit(group.raft(), changes, guard).await {
         Ok(response) => {
             sole_voter_guard.complete(response.log_id).await;
             let voters = response.membership.map(|it| it.voter_ids().collect::<Vec<_>>());

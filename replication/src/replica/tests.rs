@@ -391,7 +391,9 @@ async fn a_leader_that_is_becoming_the_only_voter_does_not_transfer_its_leadersh
         tokio::time::sleep(MS).await;
         leader.transfer_leadership(None).await;
     };
-    let (changed, ()) = tokio::join!(leader.raft.change_membership(change, false), transfer);
+    let guard = *leader.raft.metrics().borrow_watched().membership_config.log_id();
+    let commit = crate::joint_change::commit(&leader.raft, change, guard);
+    let (changed, ()) = tokio::join!(commit, transfer);
     changed.expect("the leader accepts the second step");
     assert!(leader.raft.metrics().borrow_watched().state.is_leader());
 }

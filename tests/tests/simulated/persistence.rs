@@ -2,6 +2,7 @@
 //! modes or sizes, which depends on the seed; `VARIANTS=all` runs them all.
 
 mod absent_nodes;
+mod changed_voters;
 mod contents;
 mod every_operation;
 mod faults;
