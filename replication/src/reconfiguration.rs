@@ -449,10 +449,9 @@ async fn execute_step(
 async fn change_membership(group: &RaftReplica, changes: Changes, guard: Option<LogId>) -> bool {
     let spec = group.spec();
     group.end_sole();
-    let sole_voter_guard = group.expect_second_voter();
+    group.expect_second_voter(guard);
     match joint_change::commit(group.raft(), changes, guard).await {
         Ok(response) => {
-            sole_voter_guard.complete(response.log_id).await;
             let voters = response.membership.map(|it| it.voter_ids().collect::<Vec<_>>());
             info!(group = %spec.group, ?voters, "membership changed");
             true

@@ -189,9 +189,9 @@ pub struct RaftReplica {
     round_trips: Arc<Mutex<RoundTrips>>,
     /// Voters of the membership in force.
     voters_count: AtomicUsize,
-    /// No lease without a deadline is granted in this term or an earlier one: the sole voter has requested
-    /// another voter, and the metrics may show that late.
-    sole_lease_revoked_term: AtomicU64,
+    /// A membership with a lower `next_index` grants no lease without a deadline: its change was requested, and the
+    /// metrics may show that late.
+    sole_lease_membership_min: AtomicU64,
     /// See [`Self::sole_after`]; `u64::MAX` for `None`.
     sole_after: AtomicU64,
     leadership: watch::Sender<LeaderState>,
@@ -269,7 +269,7 @@ impl RaftReplica {
             paused_term,
             round_trips: senders.round_trips,
             voters_count: AtomicUsize::new(0),
-            sole_lease_revoked_term: AtomicU64::new(0),
+            sole_lease_membership_min: AtomicU64::new(0),
             sole_after: AtomicU64::new(u64::MAX),
             leadership: watch::Sender::new(LeaderState::default()),
             is_ready: AtomicBool::new(false),

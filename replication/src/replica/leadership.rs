@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::alias::SerdeInstantOf;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{Instant as _, ServerState};
+use openraft::{Instant as _, LogIdOptionExt, ServerState};
 use tokio::time::Instant;
 use tracing::info;
 
@@ -31,14 +31,11 @@ impl RaftReplica {
         self.suspended.notify_one();
     }
 
-    /// Prepares for a second voter. A sole voter's lease has no deadline, so it must end before another
-    /// replica can receive votes. From here on, leases need acknowledgements until the change is known to be
-    /// complete; if that stays unknown, for the rest of the term.
-    pub(crate) fn expect_second_voter(&self) -> SoleVoterGuard<'_> {
-        let term = self.raft.metrics().borrow_watched().current_term;
-        let before = self.sole_lease_revoked_term.fetch_max(term, Ordering::SeqCst);
+    /// Prepares for a change of the committed membership with this log id. A sole voter's lease has no deadline, so it
+    /// must end before another replica can receive votes. Only a later membership can grant it again.
+    pub(crate) fn expect_second_voter(&self, membership: Option<LogId>) {
+        self.sole_lease_membership_min.fetch_max(membership.next_index() + 1, Ordering::SeqCst);
         self.lease.revoke();
-        SoleVoterGuard { replica: self, term, previous_revoked_term: before }
     }
 
     /// Updates the lease and the leader state from openraft's metrics. Runs until the replica stops.
@@ -149,8 +146,9 @@ impl RaftReplica {
         let term = observed.leadership.term;
         let allowed = || {
             let sole = matches!(observed.lease, ObservedLease::Unlimited);
-            !self.lease.is_term_revoked(term)
-                && (!sole || self.sole_lease_revoked_term.load(Ordering::SeqCst) < term)
+            let is_changing = observed.membership.next_index()
+                < self.sole_lease_membership_min.load(Ordering::SeqCst);
+            !(self.lease.is_term_revoked(term) || sole && is_changing)
         };
         if !observed.leadership.ready || self.is_volatile() || !allowed() {
             return self.lease.revoke();
@@ -202,40 +200,12 @@ impl RaftReplica {
         let halves = membership.get_joint_config().iter().map(BTreeSet::len);
         let voters_count = halves.min().unwrap_or(0);
         let leadership = LeaderState { term: metrics.current_term, leader, ready };
-        ObservedLeadership { leadership, lease, acked: metrics.last_quorum_acked, voters_count }
-    }
-}
-
-/// A membership change in progress that adds a voter to a sole voter.
-pub(crate) struct SoleVoterGuard<'a> {
-    replica: &'a RaftReplica,
-    term: u64,
-    previous_revoked_term: u64,
-}
-
-impl SoleVoterGuard<'_> {
-    /// The change was committed at `log_id`. Waits until the metrics that control the lease include it.
-    pub(crate) async fn complete(self, log_id: LogId) {
-        let is_applied = |metrics: &openraft::RaftMetrics<raft::Types>| {
-            *metrics.membership_config.log_id() >= Some(log_id)
-        };
-        let timeout = Some(Duration::from_secs(1));
-        if self.previous_revoked_term < self.term
-            && self
-                .replica
-                .raft
-                .wait(timeout)
-                .metrics(is_applied, "membership applied")
-                .await
-                .is_ok()
-        {
-            let revoked_term = &self.replica.sole_lease_revoked_term;
-            let _changed_meanwhile = revoked_term.compare_exchange(
-                self.term,
-                self.previous_revoked_term,
-                Ordering::SeqCst,
-                Ordering::SeqCst,
-            );
+        ObservedLeadership {
+            leadership,
+            lease,
+            acked: metrics.last_quorum_acked,
+            voters_count,
+            membership: *metrics.membership_config.log_id(),
         }
     }
 }
@@ -245,6 +215,7 @@ struct ObservedLeadership {
     lease: ObservedLease,
     acked: Option<SerdeInstantOf<raft::Types>>,
     voters_count: usize,
+    membership: Option<LogId>,
 }
 
 enum ObservedLease {

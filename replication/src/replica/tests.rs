@@ -399,6 +399,22 @@ async fn a_leader_that_is_becoming_the_only_voter_does_not_transfer_its_leadersh
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_sole_voter_has_no_lease_from_an_abandoned_change_until_the_next_one() {
+    let group = TestGroup::start(1).await;
+    let leader = group.replica(1);
+    let guard = *leader.raft.metrics().borrow_watched().membership_config.log_id();
+    leader.expect_second_voter(guard);
+    tokio::time::sleep(800 * MS).await;
+    assert!(leader.lease(Instant::now()).is_none());
+
+    leader.expect_second_voter(guard);
+    let change = openraft::ChangeMembers::ReplaceAllVoters([ReplicaId::new(1)].into());
+    crate::joint_change::commit(&leader.raft, change, guard).await.unwrap();
+    tokio::time::sleep(800 * MS).await;
+    assert!(leader.lease(Instant::now()).is_some());
+}
+
+#[tokio::test(start_paused = true)]
 async fn followers_replace_a_new_leader_that_gets_no_lease() {
     let group = TestGroup::start(3).await;
     *group.links.late_responses.lock() = [NodeId::new(2)].into();
