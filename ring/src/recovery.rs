@@ -121,7 +121,7 @@ struct Facts {
 enum Quorum {
     /// It commits, or may begin to.
     Present,
-    /// It elects a leader, but too few of its disks work to commit, and so to add the voters that it needs.
+    /// It elects a leader, but too few of its disks work to commit, and so to change its voters.
     Stalled,
     /// A bare majority of its voters answers, but has long elected no leader: they may not reach each other.
     Divided,
@@ -179,7 +179,8 @@ const fn action(facts: Facts) -> Action {
 /// The part of each half of a membership that some copies must have.
 #[derive(Clone, Copy)]
 enum Share {
-    /// Every quorum includes one of them.
+    /// Every quorum includes one of them. That also holds for the previous and the next membership, because voters change only
+    /// through one with both halves.
     Half,
     /// Also, no other nodes can have such a share.
     Majority,
@@ -404,17 +405,35 @@ impl<'a> Case<'a> {
         let has_successor =
             self.survivor(|it| self.is_current(it)).is_some_and(|it| can_write(it.node));
         let lacks_voter = self.placement.nodes().any(|node| self.voters().all(|it| it != node));
-        let is_stalled = self.syncs_each()
-            && !self.elects(can_write)
-            && (self.voters().any(|node| self.has_ended(node)) || lacks_voter && has_successor)
+        let needs_voter = (self.voters().any(|node| self.has_ended(node))
+            || lacks_voter && has_successor)
             && self.has_most_members(can_write);
-        if is_stalled {
+        let would_help = needs_voter || has_successor && self.has_working_target();
+        if self.syncs_each() && !self.elects(can_write) && would_help {
             Quorum::Stalled
         } else if self.is_divided() {
             Quorum::Divided
         } else {
             Quorum::Present
         }
+    }
+
+    /// Returns true if the voters are to change, and enough disks work for the new ones and for a recovery.
+    ///
+    /// A and B vote, and the disk of B fails. Neither the removal of B nor the promotion of C commits without it.
+    fn has_working_target(&self) -> bool {
+        let can_write = |node| !self.evidence.has_failed_disk(node);
+        let can_commit_recovery = || match self.group {
+            GroupId::Controller => self.has_most_members(can_write),
+            GroupId::Partition(_) => Case::new(self.map, GroupId::Controller, self.evidence)
+                .is_some_and(|it| it.elects(can_write)),
+        };
+        let works = |node: &NodeId| self.evidence.replicas.contains_key(node) && can_write(*node);
+        let working_count = self.placement.nodes().filter(works).count();
+        let mut halves = self.running().flat_map(|it| it.info.halves());
+        halves.any(|half| !half.keys().copied().eq(self.placement.ids()))
+            && Share::Majority.is_reached(working_count, self.placement.replicas.len())
+            && can_commit_recovery()
     }
 
     /// The link between A and B is cut. C reaches both, but has no vote, or has lost it in a restart. The time is only a hint: A

@@ -25,8 +25,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_ring::{
-    ClusterMap, Decision, Epoch, Feature, Generation, GroupId, MapChange, MemberState, NodeId,
-    PartitionId, PersistenceMode, Placement, RemovedMember, ReplicaId,
+    ClusterMap, Decision, Epoch, Feature, Generation, GroupId, LeaderReport, MapChange,
+    MemberState, NodeId, PartitionId, PersistenceMode, RemovedMember, ReplicaInfo,
 };
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -208,30 +208,44 @@ fn collection_pause(map: &ClusterMap) -> Duration {
     PAUSE_PER_MEMBER * u32::try_from(map.members.len()).unwrap_or(u32::MAX)
 }
 
-/// Start of each group's period without a leader. Valid only while this process is not suspended.
+/// The reason why a group may need a recovery.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Suspicion {
+    Leaderless,
+    /// Failed disks may keep its leader from changing the voters.
+    Stalled,
+}
+
+/// Start of each group's periods as a suspect, and without a leader. Valid only while this process is not suspended.
 #[derive(Default)]
 struct LeaderlessGroups {
     last_check: Option<Instant>,
-    since: BTreeMap<GroupId, Instant>,
+    since: BTreeMap<GroupId, (Instant, Instant)>,
 }
 
 impl LeaderlessGroups {
-    /// The groups that have been without a leader for long enough, with that time.
+    /// The groups that have been suspects for long enough, with their time without a leader.
     fn find_overdue(
         &mut self,
-        leaderless: &BTreeSet<GroupId>,
+        suspects: &BTreeMap<GroupId, Suspicion>,
         now: Instant,
     ) -> BTreeMap<GroupId, Duration> {
         if self.last_check.is_some_and(|at| now - at > GAP_MAX) {
             self.since.clear();
         }
         self.last_check = Some(now);
-        self.since.retain(|group, _| leaderless.contains(group));
-        for &group in leaderless {
-            self.since.entry(group).or_insert(now);
+        self.since.retain(|group, _| suspects.contains_key(group));
+        let mut overdue = BTreeMap::new();
+        for (&group, &suspicion) in suspects {
+            let (suspected_at, led_at) = self.since.entry(group).or_insert((now, now));
+            if suspicion == Suspicion::Stalled {
+                *led_at = now;
+            }
+            if now - *suspected_at >= LEADERLESS_MAX {
+                overdue.insert(group, now - *led_at);
+            }
         }
-        let overdue = self.since.iter().filter(|&(_, &since)| now - since >= LEADERLESS_MAX);
-        overdue.map(|(&group, &since)| (group, now - since)).collect()
+        overdue
     }
 }
 
@@ -253,30 +267,37 @@ fn has_controller_leader(core: &ControlContext) -> bool {
     }
 }
 
-/// The groups that may need a recovery, of those that this node is responsible for. A group with a leader needs one if
-/// failed disks keep it from replacing a voter.
-fn suspects(core: &ControlContext, map: &ClusterMap) -> BTreeSet<GroupId> {
-    let failed_disks = health::members_with_failed_disks(core);
-    let may_be_stalled = |placement: &Placement, voters: &BTreeSet<ReplicaId>| {
-        placement.nodes().any(|node| failed_disks.contains(&node))
-            && !voters.iter().copied().eq(placement.ids())
+/// The groups that may need a recovery, of those that this node is responsible for.
+fn suspects(core: &ControlContext, map: &ClusterMap) -> BTreeMap<GroupId, Suspicion> {
+    // It may be that of a voter outside the placement.
+    let has_failed_disk = !health::members_with_failed_disks(core).is_empty();
+    let is_changing = |info: ReplicaInfo| {
+        let mut halves = info.configurations.iter().flat_map(|it| &it.halves);
+        halves.any(|half| !half.keys().copied().eq(map.controller.ids()))
     };
-    let mut suspects = BTreeSet::new();
+    let mut suspects = BTreeMap::new();
     let local = core.partitions.replicas.controller();
-    if !has_controller_leader(core)
-        || local.is_some_and(|it| may_be_stalled(&map.controller, &it.members().voters))
-    {
-        suspects.insert(GroupId::Controller);
+    if !has_controller_leader(core) {
+        suspects.insert(GroupId::Controller, Suspicion::Leaderless);
+    } else if has_failed_disk && local.is_some_and(|it| is_changing(it.replica_info())) {
+        suspects.insert(GroupId::Controller, Suspicion::Stalled);
     }
     if controller_client::is_leader(core) {
         let reports = core.leader_reports.reports();
-        let needs_disks = map.persistence.promised == PersistenceMode::Always;
-        let partitions = map.groups().filter(|&(group, generation, placement)| {
-            let report = reports.get(&group).filter(|it| it.generation == generation);
-            group != GroupId::Controller
-                && report.is_none_or(|it| needs_disks && may_be_stalled(placement, &it.voters))
-        });
-        suspects.extend(partitions.map(|(group, ..)| group));
+        let may_stall = has_failed_disk && map.persistence.promised == PersistenceMode::Always;
+        for (group, generation, placement) in map.groups().filter(|it| it.0 != GroupId::Controller)
+        {
+            // The promotion of a learner may be pending, also if the placement no longer has it.
+            let is_settled = |it: &LeaderReport| {
+                it.learners.is_empty() && it.voters.iter().copied().eq(placement.ids())
+            };
+            let suspicion = match reports.get(&group).filter(|it| it.generation == generation) {
+                None => Suspicion::Leaderless,
+                Some(report) if may_stall && !is_settled(report) => Suspicion::Stalled,
+                Some(_) => continue,
+            };
+            suspects.insert(group, suspicion);
+        }
     }
     suspects
 }
@@ -459,8 +480,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_time_with_a_stalled_leader_does_not_count_as_leaderless() {
+        let start = Instant::now();
+        let mut groups = LeaderlessGroups::default();
+        let mut check = |number: u32, suspicion| {
+            let suspects = [(GroupId::Controller, suspicion)].into();
+            groups.find_overdue(&suspects, start + number * CHECK_INTERVAL).into_values().next()
+        };
+        assert_eq!(check(0, Suspicion::Stalled), None);
+        assert_eq!(check(1, Suspicion::Stalled), None);
+        assert_eq!(check(2, Suspicion::Stalled), Some(Duration::ZERO));
+        assert_eq!(check(3, Suspicion::Leaderless), Some(CHECK_INTERVAL));
+    }
+
+    #[test]
     fn the_leaderless_time_starts_again_after_a_suspension() {
-        let (controller, start) = (BTreeSet::from([GroupId::Controller]), Instant::now());
+        let controller = BTreeMap::from([(GroupId::Controller, Suspicion::Leaderless)]);
+        let start = Instant::now();
         let mut leaderless = LeaderlessGroups::default();
         assert!(leaderless.find_overdue(&controller, start).is_empty());
         assert!(leaderless.find_overdue(&controller, start + CHECK_INTERVAL).is_empty());
@@ -472,7 +508,7 @@ mod tests {
             leaderless.find_overdue(&controller, resumed).is_empty(),
             "the process was suspended"
         );
-        assert!(leaderless.find_overdue(&BTreeSet::new(), resumed + CHECK_INTERVAL).is_empty());
+        assert!(leaderless.find_overdue(&BTreeMap::new(), resumed + CHECK_INTERVAL).is_empty());
         assert!(
             leaderless.find_overdue(&controller, resumed + 2 * CHECK_INTERVAL).is_empty(),
             "there was a leader in between"

@@ -120,6 +120,38 @@ fn a_quorum_that_needs_a_failed_disk_retires_if_a_voter_has_ended() {
 }
 
 #[test]
+fn a_change_that_needs_failed_disks_retires_only_if_a_recovery_can_be_committed() {
+    let mut map = version_3(Always);
+    apply_change(&mut map, set_placement(partition(0), &[1, 2], None));
+    let pair = map.placement(partition(0)).unwrap().clone();
+    let halves = vec![pair.replicas.iter().map(|it| (it.id, it.node)).collect()];
+    let voters = Configuration { epoch: pair.epoch, halves };
+    let mut evidence = Evidence::default();
+    (1..=3).for_each(|number| add_running(&mut evidence, &map, number, 6));
+    for replica in &pair.replicas {
+        let infos = evidence.replicas.get_mut(&replica.node).unwrap();
+        let configurations = vec![voters.clone()];
+        infos.push(ReplicaInfo {
+            group: partition(0),
+            replica: replica.id,
+            configurations,
+            ..infos[0].clone()
+        });
+    }
+    evidence.folders.get_mut(&node(2)).unwrap().is_failing = true;
+    assert_eq!(decide(&map, partition(0), &evidence), Some(Decision::Continue));
+
+    apply_change(&mut map, set_placement(partition(0), &[1], None));
+    let retire = Decision::Retire { replicas: pair.replicas, is_stalled: true };
+    assert_eq!(decide(&map, partition(0), &evidence), Some(retire));
+
+    apply_change(&mut map, set_placement(GroupId::Controller, &[1], None));
+    evidence.folders.get_mut(&node(3)).unwrap().is_failing = true;
+    assert_eq!(status(&map, &evidence), Decision::Continue);
+    assert_eq!(decide(&map, partition(0), &evidence), Some(Decision::Continue));
+}
+
+#[test]
 fn half_of_the_voters_of_a_partition_suffice_when_the_others_were_silent_for_long() {
     let mut map = version_3(EverySecond);
     apply_change(&mut map, set_placement(partition(0), &[2, 3], None));
