@@ -98,6 +98,7 @@ fn invariants() -> Vec<Box<dyn Invariant>> {
         Box::new(no_premature_drop::PrematureDrops::default()),
         Box::new(reshapes::Reshapes::default()),
         Box::new(slices::Slices::default()),
+        Box::new(versions::ActiveVersions::default()),
     ]
 }
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use scatterhoard_replication::failpoints::{Payload, TraceEvent};
-use scatterhoard_ring::{ClusterVersion, Epoch, Feature, GroupId};
+use scatterhoard_ring::{ClusterMap, ClusterVersion, Epoch, Feature, GroupId};
 use scatterhoard_store::{EntryVersion, LogEntry, LoggedStep};
 
 use super::{Invariant, ProcessId};
@@ -14,8 +14,6 @@ use super::{Invariant, ProcessId};
 pub(super) struct Versions {
     /// The highest version of each host's process.
     supported: BTreeMap<usize, ClusterVersion>,
-    /// The first epoch at which each version was active.
-    active_since: BTreeMap<ClusterVersion, Epoch>,
 }
 
 impl Versions {
@@ -49,11 +47,29 @@ impl Invariant for Versions {
                 .chain(of_entry)
                 .try_for_each(|it| self.check_supported(process, it.version()));
         }
-        let (TraceEvent::MapChanged { cluster_map: map }
-        | TraceEvent::MapAdopted { cluster_map: map }) = event
-        else {
-            return Ok(());
-        };
+        map_of(event).map_or(Ok(()), |map| self.check_supported(process, map.versions.required))
+    }
+}
+
+fn map_of<'a>(event: &'a TraceEvent<'_>) -> Option<&'a ClusterMap> {
+    match event {
+        TraceEvent::MapChanged { cluster_map } | TraceEvent::MapAdopted { cluster_map } => {
+            Some(cluster_map)
+        }
+        _ => None,
+    }
+}
+
+/// It assumes one history: a cluster that starts from copied folders has the same epochs, and its own upgrade.
+#[derive(Default)]
+pub(super) struct ActiveVersions {
+    /// The first epoch at which each version was active.
+    active_since: BTreeMap<ClusterVersion, Epoch>,
+}
+
+impl Invariant for ActiveVersions {
+    fn on_event(&mut self, _: ProcessId, event: &TraceEvent<'_>) -> Result<(), String> {
+        let Some(map) = map_of(event) else { return Ok(()) };
         self.active_since.entry(map.versions.active).or_insert(map.epoch);
         let mut earlier = self.active_since.iter().filter(|&(_, &since)| since <= map.epoch);
         if let Some((active, _)) = earlier.find(|&(&active, _)| map.versions.required < active) {
@@ -62,6 +78,6 @@ impl Invariant for Versions {
                 map.epoch
             ));
         }
-        self.check_supported(process, map.versions.required)
+        Ok(())
     }
 }
