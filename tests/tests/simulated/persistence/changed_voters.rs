@@ -46,11 +46,11 @@ fn before_a_promotion(count: usize) -> (Scenario, [usize; 2]) {
     let (mut it, voters) = with_two_voters(count);
     let spares = Vec::from_iter(it.cluster.nodes().into_iter().filter(|it| !voters.contains(it)));
     spares.iter().for_each(|&node| it.cluster.disk(node).fail(NewPartitionFiles));
-    it.cluster.set_replicas(1, 3, 1).unwrap();
+    it.cluster.set_replicas(1, 3, 1).expect("the controller works");
     it.cluster.wait_until("a learner is added", |it| it.voters_of("a").len() == 3);
     it.cluster.wait(SECOND / 2);
     let leader = it.cluster.leader_of("a");
-    let follower = voters.into_iter().find(|&node| node != leader).unwrap();
+    let follower = voters.into_iter().find(|&node| node != leader).expect("two vote");
     spares.iter().for_each(|&node| it.cluster.disk(node).repair());
     (it, [leader, follower])
 }
