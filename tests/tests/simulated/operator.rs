@@ -2,6 +2,7 @@
 //!
 //! `OPERATOR_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
 
+use scatterhoard_ring::ClusterVersion;
 use scatterhoard_tests::sim::{Act, getrandom, random_run};
 
 use crate::random::{run_campaign, seeds, single_seed};
@@ -19,10 +20,11 @@ fn the_run_of_one_seed_passes() {
     let seed = single_seed();
     let act = Act::ALL[seed as usize % Act::ALL.len()];
     let mode = ["always", "everysecond", "snapshot"][seed as usize / Act::ALL.len() % 3];
+    let latest = ClusterVersion::LATEST;
     let needs = match act {
-        Act::Returning | Act::Isolated => format!("version=5 fsync={mode}"),
+        Act::Returning | Act::Isolated => format!("version={latest} fsync={mode}"),
         Act::Copies | Act::SetBack => format!("fsync={mode}"),
-        Act::Alive => "version=5".to_owned(),
+        Act::Alive => format!("version={latest}"),
         Act::NoJoin => String::new(),
     };
     let preset = format!("full=false operator={act:?} {needs}").to_lowercase();
