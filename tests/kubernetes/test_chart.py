@@ -26,7 +26,9 @@ RELEASED_VALUES = {
     for file in sorted(ROOT.glob("tests/recorded/*/chart/*.yaml"))
 }
 # Fields that no value sets: versions, checksums, probes, scripts, alerts, the dashboard, and the random secret.
-UNPROMISED = re.compile(r"/chart$|/version$|checksum/|Probe\.|\.command\.2$|\.groups\.|\.json$|\.data\.peers$")
+UNPROMISED = re.compile(
+    r"/chart$|/version$|checksum/|Probe\.|^(?!\.Deployment/).*\.command\.2$|\.groups\.|\.json$|\.data\.peers$"
+)
 VALUES = RELEASED_VALUES | {
     "default": [],
     "everything": [f"--values={EVERYTHING}"],
@@ -155,7 +157,7 @@ class ChartTest(unittest.TestCase):
                 # The node would ignore a misspelled variable.
                 self.assertEqual([it for it in variables if f"[env: {it}" not in known], [])
                 summary = " ".join(self.run_hoard(variables, "check-config", str(config)).split())
-                ports = {it["name"]: it["containerPort"] for it in find_all(pod_templates(objects), "ports")[0]}
+                ports = {it["name"]: it["containerPort"] for it in find_all(stateful_set(objects), "ports")[0]}
                 for port in find_all([it for it in objects.values() if it["kind"] == "Service"], "ports"):
                     self.assertEqual([it["port"] for it in port], [ports[it["targetPort"]] for it in port])
                 titles = {"cluster": "redis, cluster", "any-key": "redis, any key", "gossip": "peers"}
@@ -167,6 +169,9 @@ class ChartTest(unittest.TestCase):
 
     def test_the_values_of_release_b163d1a2_keep_their_effect(self) -> None:
         self.compare_with_release("0.1.3", "b163d1a2")
+
+    def test_the_values_of_release_e2645dc0_keep_their_effect(self) -> None:
+        self.compare_with_release("0.1.4", "e2645dc0")
 
     def compare_with_release(self, version: str, commit: str) -> None:
         archive = subprocess.check_output(["git", "archive", f"{commit}:packaging/helm"], cwd=ROOT)
@@ -190,6 +195,8 @@ class ChartTest(unittest.TestCase):
                 self.assertEqual(find_all(render(*values, chart=reused), "spec"), find_all(current, "spec"))
                 # Kubernetes also refuses additions to these fields.
                 self.assertEqual(immutable_fields(released), immutable_fields(current))
+                for key in (it for it in released if it.startswith("Deployment/")):
+                    self.assertEqual(released[key]["spec"]["selector"], current[key]["spec"]["selector"])
 
     def test_maxmemory_follows_from_the_memory_limit(self) -> None:
         for memory, expected in {"2100Mi": "1024mb", "1.5Gi": "711mb", "4G": "1976mb", "1Ti": "582400mb"}.items():

@@ -159,7 +159,7 @@ class WriterTest(unittest.TestCase):
     def test_it_can_be_added_with_the_reused_values_of_each_release(self) -> None:
         chart = shutil.copytree(CHART, self.folder / "chart")
         values = [MINIMAL, "--set=writer.resources.limits.memory=1Gi"]
-        for commit in ["8e669a8", "b163d1a2"]:
+        for commit in ["8e669a8", "b163d1a2", "e2645dc0"]:
             text = subprocess.check_output(["git", "show", f"{commit}:packaging/helm/values.yaml"], cwd=ROOT)
             (chart / "values.yaml").write_bytes(text)
             self.assertEqual(render(*values, chart=chart)[f"Deployment/{NAME}"], render(*values)[f"Deployment/{NAME}"])

@@ -1,7 +1,7 @@
 """Operates the chart and the example in Kubernetes, while a client writes. No acknowledged write may be lost.
 
 Needs root, and its own namespaces for the network and for processes: see `scripts/test kubernetes`. HOARD_BIN and
-HOARD_RELEASED_BIN are the binaries of this release and of b163d1a2. Logs and volumes stay in the empty folder OUT.
+HOARD_RELEASED_BIN are the binaries of this release and of e2645dc0. Logs and volumes stay in the empty folder OUT.
 """
 
 import contextlib
@@ -38,7 +38,7 @@ OUT = Path(os.environ["OUT"]).resolve()
 CHART = "packaging/helm"
 EXAMPLE = "examples/kubernetes/hoard.yaml"
 VERSION = yaml.safe_load((ROOT / CHART / "Chart.yaml").read_text())["appVersion"]
-RELEASED = "0.1.3"
+RELEASED = "0.1.4"
 
 api: ControlPlane
 kubelet: Kubelet
@@ -217,7 +217,7 @@ class ChartTest(ClusterTest):
 
     def test_a_release_keeps_its_keys_from_installation_to_restore(self) -> None:
         backups = "backup.enabled=true,backup.existingClaim=backups,backup.keep=2"
-        shell(f"git archive --prefix=released/ b163d1a2:{CHART} | tar --extract --directory '{OUT}'")
+        shell(f"git archive --prefix=released/ e2645dc0:{CHART} | tar --extract --directory '{OUT}'")
         # With --reuse-values, all upgrades of this release lack the values that were added since.
         self.install("cache", f"image.tag={RELEASED},{backups}", OUT / "released")
         self.start_writer()
