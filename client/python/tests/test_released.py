@@ -15,15 +15,20 @@ from servers import PORT, ROOT
 from scatterhoard._format import zstd
 
 # The suffixes of their modules, whose names are part of keys and values, and must differ for mypy.
-RELEASES = {"0.1.2": "", "0.1.3": "_0_1_3"}
+RELEASES = {"0.1.2": "", "0.1.3": "_0_1_3", "0.1.4": "_0_1_4"}
 DATABASE = 3
 # The start of its frame, random bytes, and the digest of the tags.
 STAMP = re.compile(rb"(\x51\x2a\x4d\x18\x18\0\0\0).{12}(.{12})\Z", re.DOTALL)
 
 
+def parse(text):
+    """Bytes are hexadecimal, and `61*1000` is one byte 1,000 times."""
+    return bytes.fromhex(re.sub(r"(\w\w)\*(\d+)", lambda it: it[1] * int(it[2]), text))
+
+
 class Release:
     def __init__(self, version, monkeypatch):
-        folder = ROOT / "tests/recorded" / version / "python"
+        self.folder = folder = ROOT / "tests/recorded" / version / "python"
         monkeypatch.syspath_prepend(folder)
         self.module = importlib.import_module(f"entries{RELEASES[version]}")
         self.program = folder / f"program{RELEASES[version]}.py"
@@ -32,7 +37,7 @@ class Release:
     def restore(self, label, client):
         """Returns false for a missing value, which has no key."""
         for key, stored in self.recorded[label].items():
-            client.set(key.encode("latin-1"), bytes.fromhex(stored))
+            client.set(key.encode("latin-1"), parse(stored))
         return bool(self.recorded[label])
 
 
@@ -51,6 +56,11 @@ def client(node):
 def url(node, client):
     client.flushdb()
     return node.url(DATABASE)
+
+
+def run(*program):
+    variables = os.environ | {"PYTHONPATH": str(ROOT / "client/python/src")}
+    return subprocess.check_output([sys.executable, *program], env=variables, text=True)
 
 
 def content(stored):
@@ -84,11 +94,24 @@ def test_the_marker_of_a_slow_load_is_no_value(release, url, client):
 
 def test_entries_are_written_as_the_release_wrote_them(release, url):
     def contents(recorded):
-        return {(label, key): content(bytes.fromhex(it[key])) for label, it in recorded.items() for key in it}
+        return {(label, key): content(parse(it[key])) for label, it in recorded.items() for key in it}
 
     assert contents(release.module.record(url)) == contents(release.recorded)
 
 
+@pytest.mark.parametrize("release", ["0.1.4"], indirect=True)
+def test_entries_without_compression_have_the_same_blocks(release, url):
+    def plain(recorded):
+        labels = [it for it in recorded if it.startswith("plain msgpack")]
+        return [STAMP.sub(rb"\1\2", parse(it)) for label in labels for it in recorded[label].values()]
+
+    assert plain(release.module.record(url)) == plain(release.recorded) != []
+
+
+@pytest.mark.parametrize("release", ["0.1.4"], indirect=True)
+def test_rows_and_operations_are_sent_as_the_release_sent_them(release, url):
+    assert run(release.folder / "writes_0_1_4.py", url) == (release.folder / "writes.commands").read_text()
+
+
 def test_a_program_for_the_release_runs(release, url):
-    command = [sys.executable, release.program, url, f"redis://127.0.0.1:{PORT + 8}"]
-    subprocess.run(command, env=os.environ | {"PYTHONPATH": str(ROOT / "client/python/src")}, check=True)
+    run(release.program, url, f"redis://127.0.0.1:{PORT + 8}")
