@@ -1,4 +1,4 @@
-//! Fault injection hooks for the simulation in `tests/src/sim`: trace events, and failpoints at which it can
+//! Fault injection hooks for the simulation in `tests/sim`: trace events, and failpoints at which it can
 //! pause a process between a check and the action that depends on it.
 //!
 //! Compiled to nothing without the feature `simulated`, which only the tests enable. With it, the observer

@@ -1,4 +1,3 @@
-//! Test clusters: simulated, and as real processes.
+//! Clusters of real processes, for tests.
 
 pub mod process;
-pub mod sim;

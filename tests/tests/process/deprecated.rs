@@ -13,10 +13,9 @@ use std::time::Duration;
 use scatterhoard_client::bloom::Guard;
 use scatterhoard_client::level::{HoardLevel, LevelConfig, suite};
 use scatterhoard_client::lock::{Locks, Unlocked};
-use scatterhoard_client::peer::{NodeConfig, Peer, PeerError};
 use scatterhoard_client::register::ClusterRegister;
 use scatterhoard_client::{Cluster as Client, Config};
-use scatterhoard_node::{Environment, Node};
+use scatterhoard_node::{Environment, Node, NodeConfig};
 use scatterhoard_tests::process::tool::run;
 use scatterhoard_tests::process::{
     Cluster, PortBlock, hoard_chaos_path, hoard_path, http_get, http_request, runtime, wait_until,
@@ -217,18 +216,6 @@ fn node_config(block: &PortBlock) -> NodeConfig {
     let (listen, any_key, http, peer) =
         (ports.listen(), ports.any_key(), ports.http(), ports.peer());
     NodeConfig { listen, any_key, http, peer, ..NodeConfig::default() }
-}
-
-#[test]
-fn a_peer_is_an_embedded_node() {
-    let block = PortBlock::reserve();
-    runtime().block_on(async {
-        let peer = Peer::start(node_config(&block)).await.expect("it starts");
-        peer.cluster().set("k", "v").await.expect("it is ready");
-        let second = Peer::start(node_config(&block)).await;
-        assert!(matches!(second, Err(PeerError::NotStarted(_))), "the ports are in use");
-        peer.leave(Duration::ZERO).await;
-    });
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use scatterhoard_tests::sim::{Cluster, Connection, Task};
+use scatterhoard_sim::{Cluster, Connection, Task};
 
 use super::databases::{connect, leader_of, send};
 

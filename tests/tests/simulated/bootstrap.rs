@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{Cluster, ProcessState};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{Cluster, ProcessState};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -129,9 +129,7 @@ fn the_run_of_one_seed_passes() {
 /// One node is not restarted after an outage. The others wait for it, until an operator requests several of
 /// them at nearly the same time to create a cluster.
 fn run_seed(seed: u64) {
-    println!(
-        "replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated bootstrap::the_run"
-    );
+    println!("replay: SEED={seed} cargo test --test simulated bootstrap::the_run");
     let mut rng = StdRng::seed_from_u64(seed);
     let count = rng.random_range(3..=4);
     let mut cluster =

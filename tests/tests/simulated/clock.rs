@@ -5,7 +5,7 @@ use std::time::Duration;
 use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_check::history::Action;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_tests::sim::{Cluster, Connection, DiskFault, Outage, Port, ProcessState};
+use scatterhoard_sim::{Cluster, Connection, DiskFault, Outage, Port, ProcessState};
 
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use scatterhoard_check::history::{Action, Answer};
 use scatterhoard_check::linear;
-use scatterhoard_tests::sim::{Cluster, CommandResult, Port, ProcessState};
+use scatterhoard_sim::{Cluster, CommandResult, Port, ProcessState};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -32,7 +32,7 @@ fn a_leader_without_a_quorum_lets_its_last_follower_vote() {
     cluster.crash(others[0]);
     cluster.split(&[old], &others[2..]);
     // With gossip, it would notice its broken links, and hand over.
-    cluster.block(scatterhoard_tests::sim::Traffic::Udp, &others, &[old]);
+    cluster.block(scatterhoard_sim::Traffic::Udp, &others, &[old]);
     // Each read makes the old leader ask for a quorum.
     cluster.wait_until("the three others have a leader", |cluster| {
         cluster.execute_on(old, Port::AnyKey, Action::get("k"));

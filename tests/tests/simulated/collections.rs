@@ -7,10 +7,8 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{
-    Appenders, Cluster, ClusterBuilder, Connection, Port, Task, getrandom,
-};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{Appenders, Cluster, ClusterBuilder, Connection, Port, Task, getrandom};
 
 use super::databases::{connect, leader_of, send};
 use super::random::{run_campaign, seeds, single_seed};

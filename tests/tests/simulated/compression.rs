@@ -7,7 +7,7 @@ use rand::distr::{Alphanumeric, SampleString};
 use rand::{SeedableRng, rngs::StdRng};
 use scatterhoard_node::settings::Config;
 use scatterhoard_node::{Compression, PersistenceMode, Policy};
-use scatterhoard_tests::sim::{Cluster, ClusterBuilder, Outage};
+use scatterhoard_sim::{Cluster, ClusterBuilder, Outage};
 
 use super::databases::{connect, send};
 use super::eviction::used_bytes;

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use scatterhoard_node::ClusterVersion;
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
+use scatterhoard_sim::{Cluster, Connection, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
 

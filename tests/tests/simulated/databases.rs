@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use scatterhoard_sim::{Cluster, Connection, Port};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
 

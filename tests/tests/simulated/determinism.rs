@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::process::Command;
 use std::time::Duration;
 
-use scatterhoard_tests::sim::{Cluster, Trace, getrandom, random_run};
+use scatterhoard_sim::{Cluster, Trace, getrandom, random_run};
 
 /// All messages that turmoil delivers, and the logs of the nodes.
 const FILTER: &str = "turmoil=trace,scatterhoard_node=debug,scatterhoard_replication=debug,\

@@ -7,8 +7,8 @@ use scatterhoard_check::failure::Failure::Liveness;
 use scatterhoard_node::ClusterVersion;
 use scatterhoard_node::settings::Config;
 use scatterhoard_replication::failpoints::Failpoint;
+use scatterhoard_sim::{Cluster, Connection};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Connection};
 
 use super::databases::{connect, leader_of, send};
 use super::shared_policy::set_own_policy;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
+use scatterhoard_sim::{Cluster, Connection, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
 

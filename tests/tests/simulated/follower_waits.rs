@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_node::ClusterVersion;
-use scatterhoard_tests::sim::Cluster;
+use scatterhoard_sim::Cluster;
 
 #[test]
 fn wait_counts_all_healthy_followers_except_in_scripts_and_transactions() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::{Cluster, Port, Task};
+use scatterhoard_sim::{Cluster, Port, Task};
 
 use super::databases::{connect, leader_of, send};
 

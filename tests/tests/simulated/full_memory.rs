@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use scatterhoard_ring::PersistenceMode;
+use scatterhoard_sim::{Cluster, Outage, getrandom, random_run};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Outage, getrandom, random_run};
 
 use crate::random::{run_campaign, seeds, single_seed};
 

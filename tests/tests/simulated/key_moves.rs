@@ -6,7 +6,7 @@ use std::time::Duration;
 use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::ClusterVersion;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_tests::sim::{Cluster, Outage};
+use scatterhoard_sim::{Cluster, Outage};
 
 use crate::databases::{connect, leader_of, send};
 

@@ -1,7 +1,7 @@
 //! `INFO` on the any-key port counts each read once, at the node of its client.
 
 use scatterhoard_node::ClusterVersion;
-use scatterhoard_tests::sim::Cluster;
+use scatterhoard_sim::Cluster;
 
 const FILL: &str = "MSET a 1 b 2 c 3\nHSET h f 1";
 

@@ -17,8 +17,8 @@ use scatterhoard_check::staleness::values_read;
 use scatterhoard_client::Error;
 use scatterhoard_client::cache::{Cache, WriteError};
 use scatterhoard_client::level::{HoardLevel, LevelConfig};
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{App, AppContext, Appenders, Cluster, Port, ProcessState, Task};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{App, AppContext, Appenders, Cluster, Port, ProcessState, Task};
 use tokio::time::{Instant, sleep};
 
 const MS: Duration = Duration::from_millis(1);
@@ -478,9 +478,7 @@ fn the_run_of_one_seed_passes() {
 /// With even seeds, the cluster is authoritative; with odd ones, a source. Every four seeds, the port or the database changes.
 fn run_seed(seed: u64) -> Reads {
     const KEYS: &[&str] = &["a", "b", "{a}c", "d"];
-    println!(
-        "replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated library::the_run"
-    );
+    println!("replay: SEED={seed} cargo test --test simulated library::the_run");
     let mut rng = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::builder(3)
         .partitions(2)

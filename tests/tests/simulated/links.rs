@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Liveness;
 use scatterhoard_node::{ClusterVersion, PersistenceMode, Roles};
-use scatterhoard_tests::sim::Traffic::{Tcp, Udp};
-use scatterhoard_tests::sim::{Cluster, DiskFault};
+use scatterhoard_sim::Traffic::{Tcp, Udp};
+use scatterhoard_sim::{Cluster, DiskFault};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALL: [usize; 3] = [1, 2, 3];

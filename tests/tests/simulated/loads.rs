@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
+use scatterhoard_sim::{Cluster, Connection, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
 

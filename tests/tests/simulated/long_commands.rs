@@ -10,8 +10,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use scatterhoard_node::ClusterVersion;
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{Cluster, Connection};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{Cluster, Connection};
 
 use super::databases::{connect, leader_of, send};
 

@@ -22,7 +22,6 @@ mod keyspace_hits;
 mod library;
 mod links;
 mod loads;
-#[cfg(feature = "full")]
 mod long_commands;
 mod memory;
 mod message_counts;
@@ -34,7 +33,6 @@ mod pauses;
 mod pending;
 mod persistence;
 mod pipelines;
-#[cfg(feature = "full")]
 mod pods;
 mod protected_databases;
 mod pubsub;
@@ -55,8 +53,6 @@ mod status;
 mod tracking;
 mod transactions;
 mod transfers;
-#[cfg(feature = "full")]
 mod upgrades;
 mod users;
-#[cfg(feature = "full")]
 mod write_behind;

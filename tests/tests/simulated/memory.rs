@@ -5,8 +5,8 @@ use std::time::Duration;
 use scatterhoard_check::failure::Failure::Liveness;
 use scatterhoard_check::history::Action;
 use scatterhoard_replication::failpoints::Failpoint;
+use scatterhoard_sim::{Cluster, Connection, Port, ProcessState};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Connection, Port, ProcessState};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MIB: u64 = 1 << 20;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use scatterhoard_tests::sim::{Cluster, Trace, getrandom};
+use scatterhoard_sim::{Cluster, Trace, getrandom};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -8,8 +8,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_check::history::{Action, Answer};
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{Appenders, Cluster, CommandResult, Port, ProcessState};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{Appenders, Cluster, CommandResult, Port, ProcessState};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -343,7 +343,7 @@ fn the_run_of_one_seed_passes() {
 
 fn run_seed(seed: u64) {
     const KEYS: &[&str] = &["a", "b", "{a}c", "d"];
-    println!("replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated near::the_run");
+    println!("replay: SEED={seed} cargo test --test simulated near::the_run");
     let mut rng = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::builder(3)
         .near_reads()

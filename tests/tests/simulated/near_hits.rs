@@ -5,8 +5,8 @@ use std::time::Duration;
 use scatterhoard_client::bloom::BloomGuard;
 use scatterhoard_client::{Cache, HoardLevel};
 use scatterhoard_node::ClusterVersion;
+use scatterhoard_sim::{AppContext, Cluster, Connection, Port};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{AppContext, Cluster, Connection, Port};
 use tokio::time::sleep;
 
 use super::databases::send;

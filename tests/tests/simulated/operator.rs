@@ -3,7 +3,7 @@
 //! `OPERATOR_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
 
 use scatterhoard_ring::ClusterVersion;
-use scatterhoard_tests::sim::{Act, getrandom, random_run};
+use scatterhoard_sim::{Act, getrandom, random_run};
 
 use crate::random::{run_campaign, seeds, single_seed};
 

@@ -12,7 +12,7 @@ mod replay;
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Inconclusive;
-use scatterhoard_tests::sim::{Cluster, ClusterBuilder, Connection, Task};
+use scatterhoard_sim::{Cluster, ClusterBuilder, Connection, Task};
 
 use super::databases::{connect, leader_of, send};
 use super::random::number;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use scatterhoard_check::history::{Action, Answer};
 use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::{Cluster, CommandResult, Port};
+use scatterhoard_sim::{Cluster, CommandResult, Port};
 
 use super::databases::{connect, leader_of, send};
 

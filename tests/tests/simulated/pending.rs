@@ -7,8 +7,8 @@ use scatterhoard_pending::{
 };
 use scatterhoard_resp::Value;
 use scatterhoard_ring::ClusterVersion;
+use scatterhoard_sim::{Cluster, Connection, Port};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
 

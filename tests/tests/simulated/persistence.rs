@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Off, Snapshot};
-use scatterhoard_tests::sim::{Appenders, Cluster, ClusterBuilder, Outage, ProcessState};
+use scatterhoard_sim::{Appenders, Cluster, ClusterBuilder, Outage, ProcessState};
 
 use crate::random::number;
 

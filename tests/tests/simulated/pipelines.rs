@@ -9,8 +9,8 @@ use std::time::Duration;
 use scatterhoard_node::AnyKeyOrder;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::ClusterVersion;
+use scatterhoard_sim::{Cluster, Port, ProcessState};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Port, ProcessState};
 
 use super::databases::{connect, leader_of, send};
 use super::pubsub::{payloads, subscribe};

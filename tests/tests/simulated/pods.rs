@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use scatterhoard_check::history::Action;
-use scatterhoard_tests::sim::{Cluster, Port, ProcessState};
+use scatterhoard_sim::{Cluster, Port, ProcessState};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use scatterhoard_node::ClusterVersion;
+use scatterhoard_sim::{Cluster, Connection};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Connection};
 
 use super::databases::{connect, leader_of, send};
 use super::eviction::{LIMIT_BYTES, keys_count, used_bytes, wait_below_limit, write, write_slowly};

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::History;
 use scatterhoard_ring::ClusterVersion;
+use scatterhoard_sim::{Cluster, Connection, Port, Traffic};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Connection, Port, Traffic};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use scatterhoard_check::failure::Failure::{History, Inconclusive, Liveness};
 use scatterhoard_check::history::Outcome;
 use scatterhoard_check::linear;
-use scatterhoard_tests::sim::{Cluster, Coverage, getrandom, random_run};
+use scatterhoard_sim::{Cluster, Coverage, getrandom, random_run};
 
 /// Default number of runs. `scripts/test` executes fewer, and with `--long` more.
 const SEEDS_COUNT: u64 = 60;

@@ -9,7 +9,7 @@ use scatterhoard_check::history::{Action, Answer};
 use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::{ClusterSettings, ClusterVersion, PersistenceMode};
-use scatterhoard_tests::sim::{Cluster, Port};
+use scatterhoard_sim::{Cluster, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use scatterhoard_ring::{ClusterVersion, PersistenceMode};
+use scatterhoard_sim::{Cluster, CommandResult, Outage, Port};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, CommandResult, Outage, Port};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);

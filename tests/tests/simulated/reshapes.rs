@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use scatterhoard_check::history::Action;
 use scatterhoard_check::linear;
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
+use scatterhoard_sim::{Cluster, Connection, Port};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::{Durability, Invariant};
 use scatterhoard_ring::PersistenceMode::EverySecond;
-use scatterhoard_tests::sim::{Cluster, Outage, ProcessState, StateFault};
+use scatterhoard_sim::{Cluster, Outage, ProcessState, StateFault};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CONTINUE: &str = "CONFIG SET lost-majority continue";

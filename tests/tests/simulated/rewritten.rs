@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_node::ClusterVersion;
-use scatterhoard_tests::sim::{Cluster, Port};
+use scatterhoard_sim::{Cluster, Port};
 
 /// A sorted set of the RDB type 3, in which `a` has the score 7.
 const OLD_PAYLOAD: &[u8] = b"\x03\x01\x01\x61\x01\x37\x06\x00\xb6\xb3\x96\x82\xf4\x87\x6d\x45";

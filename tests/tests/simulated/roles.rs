@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_node::{ClusterVersion, Roles};
-use scatterhoard_tests::sim::{Cluster, Port};
+use scatterhoard_sim::{Cluster, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALL: [usize; 3] = [1, 2, 3];

@@ -5,7 +5,7 @@ use std::time::Duration;
 use scatterhoard_node::settings::Config;
 use scatterhoard_node::{ClusterVersion, Sharding};
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::{Cluster, Port};
+use scatterhoard_sim::{Cluster, Port};
 
 use super::databases::{connect, send};
 

@@ -2,7 +2,7 @@
 
 use scatterhoard_resp::Value;
 use scatterhoard_ring::Slot;
-use scatterhoard_tests::sim::{Cluster, Port};
+use scatterhoard_sim::{Cluster, Port};
 
 use super::databases::send;
 

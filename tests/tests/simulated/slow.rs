@@ -10,8 +10,8 @@ use scatterhoard_check::history::Action;
 use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::ClusterSettings;
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{Cluster, Port, getrandom};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{Cluster, Port, getrandom};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -195,7 +195,7 @@ enum Fault {
 #[test]
 fn the_run_of_one_seed_passes() {
     let seed = super::random::single_seed();
-    println!("replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated slow::the_run");
+    println!("replay: SEED={seed} cargo test --test simulated slow::the_run");
     getrandom::run_seeded(seed, move || {
         let mut rng = StdRng::seed_from_u64(seed);
         for fault in [Fault::OnlyHeartbeats, Fault::Starved, Fault::SlowLink] {

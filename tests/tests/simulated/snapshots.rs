@@ -9,8 +9,8 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use scatterhoard_check::failure::Failure::{Inconclusive, Liveness, WrongReply};
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{Cluster, Connection, getrandom};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{Cluster, Connection, getrandom};
 
 use super::databases::connect;
 use super::random::single_seed;

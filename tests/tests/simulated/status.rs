@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_ring::PersistenceMode::EverySecond;
-use scatterhoard_tests::sim::{Cluster, DiskFault, Outage, ProcessState};
+use scatterhoard_sim::{Cluster, DiskFault, Outage, ProcessState};
 use serde_json::Value;
 
 /// Time after which the status must be true.

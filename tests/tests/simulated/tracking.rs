@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::ClusterVersion;
+use scatterhoard_sim::{Cluster, Connection, Port};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
 
 use super::databases::{connect, leader_of, send};
 

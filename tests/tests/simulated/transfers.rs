@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use scatterhoard_tests::sim::{Cluster, Connection};
+use scatterhoard_sim::{Cluster, Connection};
 use serde_json::Value;
 
 use super::databases::connect;

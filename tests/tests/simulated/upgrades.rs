@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_node::ClusterVersion;
-use scatterhoard_tests::sim::{Cluster, ProcessState};
+use scatterhoard_sim::{Cluster, ProcessState};
 
 const OLD: ClusterVersion = ClusterVersion::FIRST;
 const NEW: ClusterVersion = ClusterVersion::new(2);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::{ClusterVersion, PersistenceMode};
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
+use scatterhoard_sim::{Cluster, Connection, Port};
 
 use super::databases::{connect, leader_of, send};
 

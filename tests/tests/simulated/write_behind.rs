@@ -17,8 +17,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_client::{Cluster as Client, Error};
 use scatterhoard_pending::{Answer, BucketNumber, DeadLetterSelection, Query, Reply, Request};
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{App, AppContext, Cluster, Port, ProcessState, getrandom};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{App, AppContext, Cluster, Port, ProcessState, getrandom};
 use scatterhoard_writes::{Transport, Worker, Writes};
 use tokio::time::sleep;
 
@@ -473,9 +473,7 @@ fn the_run_of_one_seed_passes() {
 }
 
 fn run_seed(seed: u64) -> (OperationCounts, DatabaseCounts) {
-    println!(
-        "replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated write_behind::the_run"
-    );
+    println!("replay: SEED={seed} cargo test --test simulated write_behind::the_run");
     getrandom::run_seeded(seed, move || {
         let mut run = Run::new(seed);
         run.repair();

@@ -3,14 +3,13 @@
 use std::convert::Infallible;
 
 use scatterhoard_client::bloom::KeyGuard;
-use scatterhoard_client::embedded::{EmbeddedNode, NodeConfig};
 use scatterhoard_client::ids::{IdGenerator, IdsConfig, UnknownNumberPolicy};
 use scatterhoard_client::level::ClusterLevel;
 use scatterhoard_client::lock::Locks;
-use scatterhoard_client::{Cache, Cluster as Client, Command, Config, Error, HoardLevel, NodeAddr};
+use scatterhoard_client::{Cache, Cluster as Client, Command, Config, Error, HoardLevel};
 use scatterhoard_client_redis::RedisLevel;
 use scatterhoard_tests::process::certificates::Authority;
-use scatterhoard_tests::process::{Cluster, PortBlock, runtime, wait_until};
+use scatterhoard_tests::process::{Cluster, runtime, wait_until};
 
 use super::{TIMEOUT, assert_nothing_denied, config, redis_cli, start, start_redis, url};
 
@@ -173,31 +172,5 @@ fn a_cache_works_in_redis_with_a_self_signed_certificate_until_that_expires() {
     wait_until("the certificate has expired", TIMEOUT, || {
         let connected = Client::connect_with(config(&right, Some(expired.clone()), None));
         runtime().block_on(connected).is_err_and(|error| error.to_string().contains("expired"))
-    });
-}
-
-#[test]
-fn an_embedded_node_uses_tls_only_for_other_nodes() {
-    let (authority, block) = (Authority::new(), PortBlock::reserve());
-    let (cluster, ports) = (start(&authority, 1, &USERS, &[]), block.ports(0));
-    let other = cluster.ports(0);
-    let node = NodeConfig {
-        listen: ports.listen(),
-        any_key: ports.any_key(),
-        http: ports.http(),
-        peer: ports.peer(),
-        join: vec![other.peer().to_string()],
-        requirepass: Some("s3cret".to_owned()),
-        ..NodeConfig::default()
-    };
-    runtime().block_on(async {
-        let client = config(&url("default", other.listen()), Some(authority.ca()), None);
-        let node = Box::pin(EmbeddedNode::start_with(node, client)).await.unwrap();
-        let (client, ping) = (node.cluster(), Command::read("PING"));
-        for addr in [ports.listen(), other.listen()] {
-            let addr = NodeAddr::new(&addr.to_string());
-            client.run_on_node(&addr, &ping, client.request_deadline()).await.unwrap();
-        }
-        node.node().shutdown().await;
     });
 }

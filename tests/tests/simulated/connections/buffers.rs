@@ -1,6 +1,6 @@
 //! The memory of connections that wait.
 
-use scatterhoard_tests::sim::{Cluster, Port};
+use scatterhoard_sim::{Cluster, Port};
 
 use super::{SECOND, fields};
 

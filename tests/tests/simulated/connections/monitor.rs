@@ -1,6 +1,6 @@
 //! `MONITOR` across nodes.
 
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
+use scatterhoard_sim::{Cluster, Connection, Port};
 
 use super::{SECOND, check, connect_to_each};
 

@@ -1,6 +1,6 @@
 //! `SELECT` on the cluster port.
 
-use scatterhoard_tests::sim::{Cluster, Port};
+use scatterhoard_sim::{Cluster, Port};
 
 use super::{SECOND, check};
 

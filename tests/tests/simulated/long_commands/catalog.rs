@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use scatterhoard_resp::Value;
+use scatterhoard_sim::{Cluster, Connection};
 use scatterhoard_store::SHORT_READ_ELEMENTS_MAX;
-use scatterhoard_tests::sim::{Cluster, Connection};
 
 use super::{SECOND, connect, fill, leader_of};
 

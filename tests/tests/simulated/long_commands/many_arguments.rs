@@ -1,7 +1,7 @@
 //! Only their bytes limit the arguments of requests and transactions.
 
 use scatterhoard_node::ClusterVersion;
-use scatterhoard_tests::sim::Cluster;
+use scatterhoard_sim::Cluster;
 
 use super::{leader_of, send};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::Cluster;
+use scatterhoard_sim::Cluster;
 
 use super::{LONG_TIME, SECOND, connect, leader_of, resume_all, send};
 

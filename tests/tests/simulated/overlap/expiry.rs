@@ -5,7 +5,7 @@ use std::time::Duration;
 use scatterhoard_check::failure::Failure::History;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::PersistenceMode::Always;
-use scatterhoard_tests::sim::DiskFault;
+use scatterhoard_sim::DiskFault;
 
 use super::{ROUND_TRIP, SECOND, Scenario, builder, script, storing_script};
 

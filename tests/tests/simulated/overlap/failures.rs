@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::{History, Inconclusive};
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::Cluster;
+use scatterhoard_sim::Cluster;
 
 use super::{ROUND_TRIP, SECOND, Scenario, builder, script, storing_script};
 

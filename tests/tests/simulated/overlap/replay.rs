@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use scatterhoard_check::failure::Failure::{History, Inconclusive, Liveness, WrongReply};
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::Cluster;
+use scatterhoard_sim::Cluster;
 
 use super::{ROUND_TRIP, SECOND, Scenario, builder, script};
 use crate::databases::connect;

@@ -2,9 +2,9 @@
 
 use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_tests::sim::DiskFault::{NewPartitionFiles, Stalled};
-use scatterhoard_tests::sim::Outage::{Kill, PowerCut, Stop};
-use scatterhoard_tests::sim::{Cluster, Port, ProcessState, SimDisk, Traffic};
+use scatterhoard_sim::DiskFault::{NewPartitionFiles, Stalled};
+use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
+use scatterhoard_sim::{Cluster, Port, ProcessState, SimDisk, Traffic};
 
 use super::{ALL, SECOND, Scenario, builder, sample, seed, send};
 

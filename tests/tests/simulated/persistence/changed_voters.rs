@@ -2,8 +2,8 @@
 
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond};
-use scatterhoard_tests::sim::DiskFault::{NewPartitionFiles, Stalled, Writes};
-use scatterhoard_tests::sim::Outage::PowerCut;
+use scatterhoard_sim::DiskFault::{NewPartitionFiles, Stalled, Writes};
+use scatterhoard_sim::Outage::PowerCut;
 
 use super::{SECOND, Scenario, builder, sample, seed};
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use scatterhoard_resp::Value;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_tests::sim::Outage::{PowerCut, Stop};
-use scatterhoard_tests::sim::{Cluster, DiskFault, Port};
+use scatterhoard_sim::Outage::{PowerCut, Stop};
+use scatterhoard_sim::{Cluster, DiskFault, Port};
 
 use super::{MODES, SECOND, Scenario, fill, sample, send, sizes_and_modes};
 use crate::pending::{Producer, write_batch};

@@ -4,8 +4,8 @@
 //! `CUTS=100` sets the size of each sample, `CUTS=all` leaves none out, and `CUT=57` selects one operation.
 
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Off, Snapshot};
-use scatterhoard_tests::sim::Outage::{Kill, PowerCut};
-use scatterhoard_tests::sim::{Cluster, Port, ProcessState, getrandom};
+use scatterhoard_sim::Outage::{Kill, PowerCut};
+use scatterhoard_sim::{Cluster, Port, ProcessState, getrandom};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, fill, sample, seed, sizes_and_modes};
 use crate::random::number;

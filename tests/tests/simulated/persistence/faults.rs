@@ -6,11 +6,9 @@ use std::time::Duration;
 
 use scatterhoard_node::storage::Disk as _;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_tests::sim::DiskFault::{
-    NewPartitionFiles, OneSync, ReadOnly, Stalled, Syncs, Writes,
-};
-use scatterhoard_tests::sim::Outage::{PowerCut, Stop};
-use scatterhoard_tests::sim::{ProcessState, SimDisk};
+use scatterhoard_sim::DiskFault::{NewPartitionFiles, OneSync, ReadOnly, Stalled, Syncs, Writes};
+use scatterhoard_sim::Outage::{PowerCut, Stop};
+use scatterhoard_sim::{ProcessState, SimDisk};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, fill, sample, seed, send};
 

@@ -3,8 +3,8 @@
 use scatterhoard_check::failure::Failure::Invariant;
 use scatterhoard_node::ClusterVersion;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond};
-use scatterhoard_tests::sim::Outage::{Kill, PowerCut, Stop};
-use scatterhoard_tests::sim::{Cluster, SimDisk};
+use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
+use scatterhoard_sim::{Cluster, SimDisk};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, sample, seed, send};
 

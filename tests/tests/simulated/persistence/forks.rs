@@ -2,8 +2,8 @@
 
 use scatterhoard_check::failure::Failure::{Durability, Invariant};
 use scatterhoard_ring::PersistenceMode::Always;
-use scatterhoard_tests::sim::Outage::{Kill, PowerCut, Stop};
-use scatterhoard_tests::sim::{Cluster, DiskFault, ProcessState, SimDisk, Traffic};
+use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
+use scatterhoard_sim::{Cluster, DiskFault, ProcessState, SimDisk, Traffic};
 
 use super::{ALL, SECOND, builder, seed};
 

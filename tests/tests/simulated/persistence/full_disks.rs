@@ -1,7 +1,7 @@
 //! Disks that another program has filled: starts on them, and `stop-writes-on-bgsave-error`.
 
 use scatterhoard_ring::PersistenceMode::{EverySecond, Snapshot};
-use scatterhoard_tests::sim::Outage::{PowerCut, Stop};
+use scatterhoard_sim::Outage::{PowerCut, Stop};
 
 use super::{MODES, SECOND, Scenario, sample, send};
 

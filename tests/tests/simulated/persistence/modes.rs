@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Off, Snapshot};
-use scatterhoard_tests::sim::Outage::{PowerCut, Stop};
-use scatterhoard_tests::sim::{Cluster, SimDisk};
+use scatterhoard_sim::Outage::{PowerCut, Stop};
+use scatterhoard_sim::{Cluster, SimDisk};
 
 use super::{ALL, Scenario, sample, seed, send};
 

@@ -3,8 +3,8 @@
 use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::ClusterVersion;
 use scatterhoard_ring::PersistenceMode::Snapshot;
-use scatterhoard_tests::sim::Cluster;
-use scatterhoard_tests::sim::Outage::PowerCut;
+use scatterhoard_sim::Cluster;
+use scatterhoard_sim::Outage::PowerCut;
 
 use super::every_operation::{cuts_count, for_each_cut};
 use super::{SECOND, builder, fill, seed, send};

@@ -1,7 +1,7 @@
 //! Stops, kills and power cuts of one node, a majority, or all, with working disks.
 
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_tests::sim::Outage::{self, Kill, PowerCut, Stop};
+use scatterhoard_sim::Outage::{self, Kill, PowerCut, Stop};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, sample, seed, send, sizes_and_modes};
 

@@ -4,9 +4,9 @@ use scatterhoard_check::failure::Failure::{Durability, History, Liveness};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::ClusterVersion;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_tests::sim::DiskFault::{NewPartitionFiles, Stalled};
-use scatterhoard_tests::sim::Outage::{Kill, PowerCut, Stop};
-use scatterhoard_tests::sim::{Cluster, Port, ProcessState, SimDisk};
+use scatterhoard_sim::DiskFault::{NewPartitionFiles, Stalled};
+use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
+use scatterhoard_sim::{Cluster, Port, ProcessState, SimDisk};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, fill, sample, seed, send};
 

@@ -1,8 +1,8 @@
 //! The setting `save`.
 
 use scatterhoard_ring::PersistenceMode::{Off, Snapshot};
-use scatterhoard_tests::sim::Cluster;
-use scatterhoard_tests::sim::Outage::PowerCut;
+use scatterhoard_sim::Cluster;
+use scatterhoard_sim::Outage::PowerCut;
 
 use super::{SECOND, builder, seed, send};
 

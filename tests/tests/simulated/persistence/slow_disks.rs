@@ -3,9 +3,9 @@
 use scatterhoard_check::failure::Failure::{Durability, Liveness};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond};
-use scatterhoard_tests::sim::DiskFault::Stalled;
-use scatterhoard_tests::sim::Outage::{PowerCut, Stop};
-use scatterhoard_tests::sim::{Cluster, Connection, Port, Task};
+use scatterhoard_sim::DiskFault::Stalled;
+use scatterhoard_sim::Outage::{PowerCut, Stop};
+use scatterhoard_sim::{Cluster, Connection, Port, Task};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, sample, seed, send};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use scatterhoard_tests::sim::{Cluster, Connection, Port};
+use scatterhoard_sim::{Cluster, Connection, Port};
 
 use super::{MS, VERSION_2, cluster, entries_count, in_version};
 use crate::databases::connect;

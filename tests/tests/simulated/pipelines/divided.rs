@@ -1,8 +1,8 @@
 //! `divide-plain-multi`: divided transactions, and the rollback of scripts that fail for another slot.
 
 use scatterhoard_replication::failpoints::Failpoint;
+use scatterhoard_sim::{Cluster, Port};
 use scatterhoard_store::Policy;
-use scatterhoard_tests::sim::{Cluster, Port};
 
 use super::{
     MOMENT, SECOND, codes, connect, entries_count, invalidated, overtakes_count, payloads,

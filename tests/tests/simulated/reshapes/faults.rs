@@ -4,8 +4,8 @@ use scatterhoard_check::failure::Failure::History;
 use scatterhoard_check::history::Action;
 use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{Cluster, ClusterBuilder, Port, Task};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{Cluster, ClusterBuilder, Port, Task};
 
 use super::{KEYS_COUNT, MS, SECOND, fill, present_keys, reshape_to};
 
@@ -221,7 +221,6 @@ fn every_role_may_be_killed_at_every_step() {
     (FIRST_MATRIX_SEED..FIRST_MATRIX_SEED + 9).for_each(fail_a_role_at_a_step);
 }
 
-#[cfg(feature = "full")]
 #[test]
 fn every_role_may_be_cut_off_or_suspended_at_every_step() {
     (FIRST_MATRIX_SEED + 9..FIRST_MATRIX_SEED + 27).for_each(fail_a_role_at_a_step);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_ring::{ClusterVersion, Slot};
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{Appenders, Cluster, Connection, Port, Task};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{Appenders, Cluster, Connection, Port, Task};
 
 use super::random::FAULTS;
 use super::{MS, SECOND, connect, earlier_keys, send, track};
@@ -248,9 +248,7 @@ fn assert_terms_of_leaders(cluster: &mut Cluster, connection: &Connection, datab
 }
 
 fn run(seed: u64) {
-    println!(
-        "replay: SEED={seed} cargo test -p scatterhoard-tests --test simulated probes::the_run"
-    );
+    println!("replay: SEED={seed} cargo test --test simulated probes::the_run");
     let (database, mut rng) = (u8::from(seed % 2 == 1), StdRng::seed_from_u64(seed));
     let builder = Cluster::builder(3).slow_links(has_slow_links(seed));
     let (mut cluster, _) = probed(builder.build(4200 + seed), database);
@@ -303,7 +301,7 @@ fn run(seed: u64) {
 
 #[test]
 fn no_probe_confirms_an_old_value_or_blocks_during_random_faults() {
-    (0..if cfg!(feature = "full") { 6 } else { 3 }).for_each(run);
+    (0..6).for_each(run);
 }
 
 /// Runs a single seed, for `scripts/mutants` and for debugging.

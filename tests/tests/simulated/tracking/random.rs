@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use scatterhoard_tests::sim::random_run::has_slow_links;
-use scatterhoard_tests::sim::{Appenders, Cluster, Connection, Task};
+use scatterhoard_sim::random_run::has_slow_links;
+use scatterhoard_sim::{Appenders, Cluster, Connection, Task};
 
 use super::{BOUND, MS, connect, earlier_keys, send, track};
 
@@ -119,6 +119,5 @@ fn run(seed: u64) {
 
 #[test]
 fn no_cache_has_an_old_value_after_the_bound_while_a_fault_lasts() {
-    let seeds_count = if cfg!(feature = "full") { 6 } else { 3 };
-    (4020..4020 + seeds_count).for_each(run);
+    (4020..4026).for_each(run);
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_pending::{Batch, BatchNumber, Changes, Row, RowContent, WorkerToken};
-use scatterhoard_tests::sim::Cluster;
+use scatterhoard_sim::Cluster;
 use scatterhoard_writes::{BatchCounts, RejectedRow, SinkError, TransactionalSink};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep;

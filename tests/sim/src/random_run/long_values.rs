@@ -15,8 +15,8 @@ use tokio::time::sleep;
 
 use super::workload::Phase;
 use super::{CLIENTS_FIRST, RandomRun};
-use crate::sim::transaction_transport::SimTransport;
-use crate::sim::{Port, Task};
+use crate::transaction_transport::SimTransport;
+use crate::{Port, Task};
 
 /// Beyond the length from which a store shares a string.
 const OFFSET: usize = 270_000;

@@ -8,7 +8,7 @@ use rand::{RngExt, SeedableRng};
 use scatterhoard_replication::failpoints::Failpoint;
 
 use super::Cluster;
-use crate::sim::process::{self, Process};
+use crate::process::{self, Process};
 
 /// Duration of a suspension in milliseconds: either shorter than a lease, or up to several leases.
 const PAUSE_SHORT_MS: std::ops::Range<u64> = 20..300;

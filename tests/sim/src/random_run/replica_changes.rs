@@ -11,7 +11,7 @@ use super::load::LIMIT_BYTES_AMPLE;
 use super::plan::Plan;
 use super::schedule::{Fault, NODES_COUNT_MAX};
 use super::{RandomRun, restart_exited};
-use crate::sim::ProcessState;
+use crate::ProcessState;
 
 /// The lowest number that survives the loss of a node.
 const USUAL: u8 = 3;

@@ -8,7 +8,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use crate::sim::Coverage;
+use crate::Coverage;
 
 /// The variable that fixes settings in all runs, such as `nodes=1 standalone=true`.
 const VARIABLE: &str = "SETTINGS";

@@ -6,7 +6,7 @@ use scatterhoard_node::ClusterVersion;
 use scatterhoard_node::settings::Config;
 
 use super::{Cluster, MONITOR_HOST, Task};
-use crate::sim::status;
+use crate::status;
 
 impl Cluster {
     /// Installs a release with this highest cluster version on a node, effective from its next start. With

@@ -8,7 +8,7 @@ use scatterhoard_ring::Slot;
 use scatterhoard_store::Policy;
 
 use super::workload::{Phase, WorkloadState};
-use crate::sim::client::Client;
+use crate::client::Client;
 
 /// The background data of a run.
 #[derive(Clone, Copy, Debug)]

@@ -12,12 +12,12 @@ use scatterhoard_store::Policy;
 use turmoil::Sim;
 
 use super::{Cluster, LATENCY_MAX, LATENCY_MIN, Names, TEST_CLIENT_HOST, TICK, pods};
-use crate::sim::disk::FOLDER;
-use crate::sim::getrandom;
-use crate::sim::host::PEER;
-use crate::sim::invariants::Invariants;
-use crate::sim::links::Links;
-use crate::sim::trace::Trace;
+use crate::disk::FOLDER;
+use crate::getrandom;
+use crate::host::PEER;
+use crate::invariants::Invariants;
+use crate::links::Links;
+use crate::trace::Trace;
 use scatterhoard_check::history::Recorder;
 
 /// Limit for segments in flight on one connection, and for connections waiting to be accepted. turmoil panics

@@ -17,8 +17,8 @@ use tokio::time::{sleep, timeout};
 use super::schedule::{NODES_COUNT_MAX, random_duration};
 use super::workload::{Phase, WorkloadState};
 use super::{NEAR_READERS, OBSERVERS_HOST, RandomRun};
-use crate::sim::client::Client;
-use crate::sim::{Port, Task, status};
+use crate::client::Client;
+use crate::{Port, Task, status};
 
 /// No other workload uses this database.
 const NUMBER: &str = "9";

@@ -12,7 +12,7 @@ use scatterhoard_ring::PersistenceMode::{self, Always};
 
 use super::RandomRun;
 use super::workload::{KEYS, Phase};
-use crate::sim::{Cluster, DiskFault, Outage, Port, ProcessState, SimDisk};
+use crate::{Cluster, DiskFault, Outage, Port, ProcessState, SimDisk};
 
 /// Time for a working disk to save the map with which its node is ready.
 const MAP_SAVE_TIME: Duration = Duration::from_millis(50);

@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 use super::schedule::random_duration;
 use super::workload::{Phase, WorkloadState};
 use super::{OBSERVERS_HOST, RandomRun};
-use crate::sim::redis_connection::{RedisConnection, encode_command};
-use crate::sim::{Port, Task};
+use crate::redis_connection::{RedisConnection, encode_command};
+use crate::{Port, Task};
 
 /// Shorter than the timeout of a node, so that an attempt can arrive after later ones.
 const TIMEOUT: Duration = Duration::from_millis(1500);

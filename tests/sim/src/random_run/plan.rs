@@ -16,7 +16,7 @@ use super::load::{Data, LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use super::removals::Flush;
 use super::schedule::{Fault, Schedule};
 use super::settings::Settings;
-use crate::sim::{Act, Cluster, Coverage};
+use crate::{Act, Cluster, Coverage};
 
 /// The clients of a run.
 #[derive(Clone, Copy)]

@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 use scatterhoard_ring::Slot;
 
 use super::{Cluster, MONITOR_HOST};
-use crate::sim::status;
+use crate::status;
 
 /// Few, because each partition costs time in every tick. Neighbouring numbers have no common boundary.
 const COUNTS: [&str; 6] = ["1", "2", "3", "4", "5", "auto"];

@@ -9,19 +9,19 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::{Cluster, MONITOR_HOST};
-use crate::sim::host::{PEER, ProcessState};
-use crate::sim::status;
+use crate::host::{PEER, ProcessState};
+use crate::status;
 
 /// A name that resolves to all pods.
 const SERVICE: &str = "pods";
 
 /// Addresses by name, shared by the resolvers of all hosts.
 #[derive(Clone, Debug, Default)]
-pub(in crate::sim) struct Names(Arc<Mutex<BTreeMap<String, BTreeSet<SocketAddr>>>>);
+pub(crate) struct Names(Arc<Mutex<BTreeMap<String, BTreeSet<SocketAddr>>>>);
 
 impl Names {
     /// Resolves `host:port`, where the host may be an IP address.
-    pub(in crate::sim) fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
+    pub(crate) fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(addr) = host.parse() {
             return Ok(vec![addr]);
         }

@@ -22,8 +22,8 @@ use scatterhoard_ring::Slot;
 
 use super::workload::{Phase, WorkloadState};
 use super::{CLIENTS_FIRST, RandomRun, divided};
-use crate::sim::transaction_transport::SimTransport;
-use crate::sim::{Port, Task};
+use crate::transaction_transport::SimTransport;
+use crate::{Port, Task};
 
 /// Time between two pipelines of a client. Not shorter, because writes are expensive to simulate.
 const PERIOD_MS: u64 = 500;

@@ -1,16 +1,28 @@
 //! An application with an embedded node, as a member of a cluster of real processes.
+#![cfg(test)]
 
 use std::time::Duration;
 
 use scatterhoard_client::embedded::{EmbeddedNode, NodeConfig, NodeOptions, Policy};
-use scatterhoard_client::{Cluster as Client, Config};
+use scatterhoard_client::{Cluster as Client, Command, Config, NodeAddr, TlsConfig};
+use scatterhoard_tests::process::certificates::Authority;
 use scatterhoard_tests::process::failover::slots_led_by;
-use scatterhoard_tests::process::{Cluster, PortBlock, runtime, tool, wait_until};
+use scatterhoard_tests::process::{Cluster, PortBlock, Ports, runtime, tool, wait_until};
 
 const KEYS_COUNT: usize = 300;
 
 /// Timeout, much longer than it takes until a new member leads its share of the partitions.
 const TIMEOUT: Duration = Duration::from_secs(90);
+
+fn node_config(ports: Ports) -> NodeConfig {
+    NodeConfig {
+        listen: ports.listen(),
+        any_key: ports.any_key(),
+        http: ports.http(),
+        peer: ports.peer(),
+        ..NodeConfig::default()
+    }
+}
 
 #[test]
 fn an_embedded_node_leads_partitions_and_hands_them_over_when_it_leaves() {
@@ -18,14 +30,8 @@ fn an_embedded_node_leads_partitions_and_hands_them_over_when_it_leaves() {
     let runtime = runtime();
     let block = PortBlock::reserve();
     let ports = block.ports(0);
-    let config = NodeConfig {
-        listen: ports.listen(),
-        any_key: ports.any_key(),
-        http: ports.http(),
-        peer: ports.peer(),
-        join: vec![cluster.ports(0).peer().to_string()],
-        ..NodeConfig::default()
-    };
+    let config =
+        NodeConfig { join: vec![cluster.ports(0).peer().to_string()], ..node_config(ports) };
     let peer = runtime.block_on(EmbeddedNode::start(config)).expect("it joins");
     let first_addr = cluster.ports(0).listen();
     wait_until("the application leads a share", TIMEOUT, || {
@@ -107,4 +113,53 @@ fn each_way_to_start_refuses_settings_that_would_open_the_node() {
         NodeConfig { clients_max: 2_000_000, unixsocket_mode: Some(0o2770), ..token("t") };
     let node = runtime.block_on(EmbeddedNode::start(harmless)).expect("it starts");
     runtime.block_on(node.stop(Duration::ZERO));
+}
+
+#[test]
+fn an_embedded_node_uses_tls_only_for_other_nodes() {
+    let authority = Authority::new();
+    // Nodes announce 127.0.0.1, so the certificate has only the name of the seed.
+    let extensions = "-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:localhost";
+    let server = authority.issue("server", extensions);
+    let access = ["--tls", "required", "--requirepass", "s3cret"];
+    let cluster = Cluster::with_flags(1, &[&server.node_flags()[..], &access].concat());
+    let other = cluster.ports(0);
+    let block = PortBlock::reserve();
+    let node = NodeConfig {
+        join: vec![other.peer().to_string()],
+        requirepass: Some("s3cret".to_owned()),
+        ..node_config(block.ports(0))
+    };
+    let url = format!("rediss://default:s3cret@localhost:{}", other.listen().port());
+    let mut client = Config::new([url]);
+    client.connect_timeout = TIMEOUT;
+    client.read_timeout = TIMEOUT;
+    client.request_timeout = TIMEOUT;
+    client.tls.insert(TlsConfig::default()).ca_file = Some(authority.ca().into());
+    runtime().block_on(async {
+        let node = Box::pin(EmbeddedNode::start_with(node, client)).await.unwrap();
+        let client = node.cluster();
+        let ping = Command::read("PING");
+        for addr in [block.ports(0).listen(), other.listen()] {
+            let addr = NodeAddr::new(&addr.to_string());
+            client.run_on_node(&addr, &ping, client.request_deadline()).await.unwrap();
+        }
+        node.node().shutdown().await;
+    });
+}
+
+#[test]
+#[expect(deprecated, reason = "the names of release e9a73d1")]
+fn a_peer_is_an_embedded_node() {
+    use scatterhoard_client::peer::{self, Peer, PeerError};
+
+    let block = PortBlock::reserve();
+    let config: peer::NodeConfig = node_config(block.ports(0));
+    runtime().block_on(async {
+        let peer = Peer::start(config.clone()).await.expect("it starts");
+        peer.cluster().set("k", "v").await.expect("it is ready");
+        let second = Peer::start(config).await;
+        assert!(matches!(second, Err(PeerError::NotStarted(_))), "the ports are in use");
+        peer.leave(Duration::ZERO).await;
+    });
 }

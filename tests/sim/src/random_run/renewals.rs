@@ -18,8 +18,8 @@ use tokio::time::sleep;
 
 use super::workload::{Phase, WorkloadState};
 use super::{CLIENTS_FIRST, RandomRun};
-use crate::sim::transaction_transport::SimTransport;
-use crate::sim::{Coverage, Port, Task};
+use crate::transaction_transport::SimTransport;
+use crate::{Coverage, Port, Task};
 
 const CLIENTS_COUNT: u64 = 4;
 

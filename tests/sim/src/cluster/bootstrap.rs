@@ -1,7 +1,7 @@
 //! Cluster creation, and the state files of nodes.
 
 use super::{Cluster, MONITOR_HOST, Task};
-use crate::sim::{StateFault, status};
+use crate::{StateFault, status};
 
 impl Cluster {
     /// Deletes a node's state file, as when its container is replaced.

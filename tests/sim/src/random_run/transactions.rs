@@ -13,8 +13,8 @@ use scatterhoard_replication::failpoints::Failpoint;
 use super::schedule::random_duration;
 use super::workload::{Phase, WorkloadState};
 use super::{CLIENTS_FIRST, RandomRun};
-use crate::sim::transaction_transport::SimTransport;
-use crate::sim::{Port, Task};
+use crate::transaction_transport::SimTransport;
+use crate::{Port, Task};
 
 /// Number of clients: about two per database. They share one host.
 const CLIENTS_COUNT: u32 = 6;

@@ -19,7 +19,7 @@ use scatterhoard_ring::Feature;
 
 use super::workload::KEYS;
 use super::{RandomRun, restart_exited};
-use crate::sim::{Cluster, Port, ProcessState, Traffic};
+use crate::{Cluster, Port, ProcessState, Traffic};
 
 /// Time before the first check. Gossip and the connections have then given up on a silent peer.
 const DETECTION_TIME: Duration = Duration::from_secs(4);

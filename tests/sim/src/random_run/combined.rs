@@ -14,8 +14,8 @@ use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Snapshot};
 use super::RandomRun;
 use super::load::LIMIT_BYTES_AMPLE;
 use super::schedule::{Fault, NODES_COUNT_MAX, random_duration};
-use crate::sim::movers::Mover;
-use crate::sim::{Appenders, DiskFault, Outage, ProcessState};
+use crate::movers::Mover;
+use crate::{Appenders, DiskFault, Outage, ProcessState};
 
 /// The promise of `everysec`.
 const LOSS_MAX: Duration = Duration::from_secs(2);

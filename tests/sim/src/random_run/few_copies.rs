@@ -10,7 +10,7 @@ use scatterhoard_ring::PersistenceMode::Always;
 
 use super::RandomRun;
 use super::schedule::Fault;
-use crate::sim::{Cluster, Outage};
+use crate::{Cluster, Outage};
 
 /// Acts as the operator if one of two nodes without disks asks for that, because the controller's only voter was away for
 /// about `--replace-after`: before cluster version 4, its last positions do not count.

@@ -7,8 +7,8 @@ use scatterhoard_check::failure::Failure::Invariant;
 use scatterhoard_ring::PersistenceMode;
 
 use super::{Cluster, MONITOR_HOST, Task};
-use crate::sim::disk::OperationLimit;
-use crate::sim::{Port, ProcessState, SimDisk, status};
+use crate::disk::OperationLimit;
+use crate::{Port, ProcessState, SimDisk, status};
 
 /// The way in which processes end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

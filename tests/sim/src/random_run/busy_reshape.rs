@@ -8,7 +8,7 @@ use std::time::Duration;
 use scatterhoard_check::history::Action;
 
 use super::{OBSERVERS_HOST, RandomRun};
-use crate::sim::{Port, Task};
+use crate::{Port, Task};
 
 /// A counter in the history, so that a write that is lost behind the seal is detected.
 const KEY: &str = "busy";

@@ -13,7 +13,7 @@ use scatterhoard_node::AnyKeyOrder;
 use super::load::{Data, Load};
 use super::plan::{Plan, Workloads};
 use super::schedule::NODES_COUNT_MAX;
-use crate::sim::client::{Client, CommandResult};
+use crate::client::{Client, CommandResult};
 use scatterhoard_check::history::{Action, Answer};
 
 /// Keys of the workload: few, so that clients access the same ones.
