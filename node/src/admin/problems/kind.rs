@@ -124,3 +124,16 @@ impl Kind {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_words_of_0_1_4_remain() {
+        let path = scatterhoard_recorded::path("0.1.4/problem-kinds.txt");
+        for word in std::fs::read_to_string(path).unwrap().lines() {
+            assert_eq!(json!(Kind::deserialize(json!(word)).unwrap()), json!(word));
+        }
+    }
+}

@@ -213,6 +213,17 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn the_recorded_files_have_a_bound_for_binding_changes_from_0_1_4_on() {
+        for (release, has_bound) in [("0.1.3", false), ("0.1.4", true)] {
+            let path = scatterhoard_recorded::path(release).join("positions.json");
+            let text = std::fs::read_to_string(path).unwrap();
+            let noted = parse(&text).unwrap();
+            assert_eq!(noted.later.binding.is_some(), has_bound);
+            assert_eq!(serde_json::to_string(&noted).unwrap(), text.trim_end());
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn inherited_positions_count_after_a_slow_deletion_but_not_after_a_failed_one() {
         for result in [Ok(()), Err(std::io::ErrorKind::ReadOnlyFilesystem)] {

@@ -135,6 +135,11 @@ async fn the_links_and_the_compression_of_0_1_3_are_seen() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_eviction_policy_of_0_1_4_is_seen() {
+    assert_eq!(replay_encrypted("0.1.4/gossip.txt").await.memory.policy, Some(7));
+}
+
 /// Returns the metadata of the sender.
 async fn replay_encrypted(recording: &str) -> NodeMeta {
     let mut transcript = Transcript::open(recording);

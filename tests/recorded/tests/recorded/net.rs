@@ -25,7 +25,11 @@ const ONE_WAY: u8 = 1;
 const REPLY: u8 = 2;
 
 #[derive(Clone, Default)]
-pub(crate) struct MemoryNet(Arc<Mutex<State>>);
+pub(crate) struct MemoryNet {
+    state: Arc<Mutex<State>>,
+    /// The peer address of the node that uses this clone.
+    peer: Option<SocketAddr>,
+}
 
 #[derive(Default)]
 struct State {
@@ -36,6 +40,8 @@ struct State {
     /// The fault of the next reply to a request of this kind.
     fault: Option<(u8, Fault)>,
     is_udp_blocked: bool,
+    /// Two peers without connections to each other.
+    cut: Option<[SocketAddr; 2]>,
 }
 
 /// The bodies of a request and of its reply, if it got one.
@@ -57,19 +63,33 @@ type Calls = Mutex<BTreeMap<Vec<u8>, usize>>;
 
 impl MemoryNet {
     pub(crate) fn hellos(&self) -> Vec<Vec<u8>> {
-        self.0.lock().hellos.clone()
+        self.state.lock().hellos.clone()
     }
 
     pub(crate) fn exchanges(&self) -> Vec<Exchange> {
-        self.0.lock().exchanges.clone()
+        self.state.lock().exchanges.clone()
     }
 
     pub(crate) fn disturb_next_reply(&self, kind: u8, fault: Fault) {
-        self.0.lock().fault = Some((kind, fault));
+        self.state.lock().fault = Some((kind, fault));
     }
 
     pub(crate) fn block_udp(&self) {
-        self.0.lock().is_udp_blocked = true;
+        self.state.lock().is_udp_blocked = true;
+    }
+
+    pub(crate) fn of_peer(&self, peer: SocketAddr) -> Self {
+        Self { peer: Some(peer), ..self.clone() }
+    }
+
+    /// Ends each connection between two peers at its next frame, and prevents new ones.
+    pub(crate) fn cut(&self, peers: [SocketAddr; 2]) {
+        self.state.lock().cut = Some(peers);
+    }
+
+    fn is_cut_from(&self, other: SocketAddr) -> bool {
+        let cut = self.state.lock().cut.zip(self.peer);
+        cut.is_some_and(|(ends, own)| ends == [own, other] || ends == [other, own])
     }
 
     /// Copies one direction of a peer connection.
@@ -78,14 +98,18 @@ impl MemoryNet {
         mut from: impl AsyncRead + Unpin,
         mut to: impl AsyncWrite + Unpin,
         calls: &Calls,
+        callee: SocketAddr,
     ) -> io::Result<()> {
         for number in 0..2 {
             let payload = read_packet(&mut from).await?;
             to.write_all(&packet(&payload)).await?;
-            self.0.lock().hellos.extend((number == 0).then_some(payload));
+            self.state.lock().hellos.extend((number == 0).then_some(payload));
         }
         loop {
             let frame = read_frame(&mut from).await?;
+            if self.is_cut_from(callee) {
+                return Ok(());
+            }
             match self.record(&frame, calls) {
                 Some(Fault::Delay(delay)) => tokio::time::sleep(delay).await,
                 Some(Fault::Disconnect) => return Ok(()),
@@ -98,7 +122,7 @@ impl MemoryNet {
     fn record(&self, frame: &[u8], calls: &Calls) -> Option<Fault> {
         let (header, body) = frame.split_at(FRAME_HEADER_BYTES);
         let (kind, flags, number) = (header[4], header[5], &header[6..]);
-        let state = &mut *self.0.lock();
+        let state = &mut *self.state.lock();
         if let CALL | ONE_WAY = flags {
             calls.lock().insert(number.to_vec(), state.exchanges.len());
             state.exchanges.push(Exchange { kind, request: body.to_vec(), response: None });
@@ -109,7 +133,7 @@ impl MemoryNet {
         state.fault.take_if(|(kind, _)| *kind == exchange.kind).map(|(_, fault)| fault)
     }
 
-    fn recorded(&self, server: BoxStream) -> BoxStream {
+    fn recorded(&self, server: BoxStream, addr: SocketAddr) -> BoxStream {
         let ((client, near_end), net) = (duplex(BUFFER_BYTES), self.clone());
         tokio::spawn(async move {
             let ((from_client, to_client), (from_server, to_server)) =
@@ -117,8 +141,8 @@ impl MemoryNet {
             let calls = Calls::default();
             tokio::select! {
                 biased;
-                _ = net.relay(from_client, to_server, &calls) => {}
-                _ = net.relay(from_server, to_client, &calls) => {}
+                _ = net.relay(from_client, to_server, &calls, addr) => {}
+                _ = net.relay(from_server, to_client, &calls, addr) => {}
             }
         });
         Box::new(client)
@@ -152,15 +176,18 @@ pub(crate) async fn read_frame(stream: &mut (impl AsyncRead + Unpin)) -> io::Res
 impl Network for MemoryNet {
     fn bind_tcp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Listener>>> {
         let (sender, accepted) = unbounded_channel();
-        self.0.lock().listeners.insert(addr, sender);
+        self.state.lock().listeners.insert(addr, sender);
         async move { Ok(Box::new(MemoryListener { addr, accepted }) as _) }.boxed()
     }
 
     fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
+        if self.is_cut_from(addr) {
+            return ready(Err(io::ErrorKind::HostUnreachable.into())).boxed();
+        }
         let (client, server) = duplex(BUFFER_BYTES);
-        let sent = self.0.lock().listeners.get(&addr).map(|it| it.send(Box::new(server)));
+        let sent = self.state.lock().listeners.get(&addr).map(|it| it.send(Box::new(server)));
         let connected = match sent {
-            Some(Ok(())) if addr.port() == PEER_PORT => Ok(self.recorded(Box::new(client))),
+            Some(Ok(())) if addr.port() == PEER_PORT => Ok(self.recorded(Box::new(client), addr)),
             Some(Ok(())) => Ok(Box::new(client) as BoxStream),
             Some(Err(_)) | None => Err(io::ErrorKind::ConnectionRefused.into()),
         };
@@ -169,7 +196,7 @@ impl Network for MemoryNet {
 
     fn bind_udp(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<Box<dyn Datagrams>>> {
         let (sender, received) = unbounded_channel();
-        self.0.lock().sockets.insert(addr, sender);
+        self.state.lock().sockets.insert(addr, sender);
         let socket = MemorySocket { net: self.clone(), addr, received: received.into() };
         async move { Ok(Box::new(socket) as _) }.boxed()
     }
@@ -203,7 +230,7 @@ struct MemorySocket {
 
 impl Datagrams for MemorySocket {
     fn send_to<'a>(&'a self, bytes: &'a [u8], to: SocketAddr) -> BoxFuture<'a, io::Result<usize>> {
-        let state = self.net.0.lock();
+        let state = self.net.state.lock();
         if let Some(socket) = state.sockets.get(&to).filter(|_| !state.is_udp_blocked) {
             let _lost_if_closed = socket.send((bytes.to_vec(), self.addr));
         }

@@ -68,7 +68,8 @@ impl Cluster {
     }
 
     async fn start(&self, config: Config, seed: u64) -> Node {
-        let (net, wall) = (Arc::new(self.net.clone()), Arc::clone(&self.wall));
+        let net = Arc::new(self.net.of_peer(config.peer));
+        let wall = Arc::clone(&self.wall);
         let environment = Environment { net, wall, seed, state_dir: None };
         Node::start(config, environment).await.expect("it starts")
     }

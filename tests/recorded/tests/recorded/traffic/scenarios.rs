@@ -14,11 +14,12 @@ const SENTINEL: u16 = 26_379;
 const PAUSE: Duration = Duration::from_secs(6);
 
 /// The kinds of requests that each cluster version adds.
-const KINDS: [&str; 4] = [
+const KINDS: [&str; 5] = [
     "5078941/request-kinds.txt",
     "0.1.1/request-kinds.txt",
     "0.1.2/request-kinds.txt",
     "0.1.3/request-kinds.txt",
+    "0.1.4/request-kinds.txt",
 ];
 
 impl Cluster {
@@ -54,6 +55,7 @@ impl Cluster {
                 ("" | "#", _) => {}
                 ("settle", _) => sleep(PAUSE).await,
                 ("block", "udp") => self.net.block_udp(),
+                ("cut", "f g") => self.net.cut([1, 2].map(|at| addr(self.nodes[at].0, PEER_PORT))),
                 ("close", names) => names.split(' ').for_each(|name| drop(clients.remove(name))),
                 ("together", command) => {
                     let node = self.nodes[1].0;
@@ -112,6 +114,11 @@ async fn nodes_exchange_the_messages_of_0_1_2_and_no_other_kinds() {
 #[tokio::test(start_paused = true)]
 async fn nodes_exchange_the_messages_of_0_1_3_and_no_other_kinds() {
     check(ClusterVersion::new(4), "0.1.3/traffic.txt").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_exchange_the_messages_of_0_1_4_and_no_other_kinds() {
+    check(ClusterVersion::new(5), "0.1.4/traffic.txt").await;
 }
 
 async fn check(version: ClusterVersion, recording: &str) {
