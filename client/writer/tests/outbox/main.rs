@@ -3,6 +3,7 @@
 mod failures;
 mod files;
 mod postgres;
+mod recorded;
 mod rows;
 mod site;
 mod sqlite;
