@@ -21,9 +21,11 @@ pub(crate) const V0_1_2: Release =
     Release { number: "0.1.2", commit: "8e669a8", cluster_version: 3 };
 pub(crate) const V0_1_3: Release =
     Release { number: "0.1.3", commit: "b163d1a2", cluster_version: 4 };
+pub(crate) const V0_1_4: Release =
+    Release { number: "0.1.4", commit: "e2645dc0", cluster_version: 5 };
 
 /// The releases whose data folders and backups are in `tests/recorded/`.
-pub(crate) const RECORDED: [Release; 3] = [V0_1_1, V0_1_2, V0_1_3];
+pub(crate) const RECORDED: [Release; 4] = [V0_1_1, V0_1_2, V0_1_3, V0_1_4];
 
 impl Release {
     pub(crate) fn has(self, feature: Feature) -> bool {

@@ -9,6 +9,7 @@ mod from_5078941;
 mod from_5a03514;
 mod from_8e669a8;
 mod from_b163d1a2;
+mod from_e2645dc0;
 mod leadership;
 mod rolling;
 mod slow_links;

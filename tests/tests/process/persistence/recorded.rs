@@ -9,6 +9,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::thread;
 
+use scatterhoard_ring::Feature;
 use scatterhoard_tests::process::resp::Value;
 use scatterhoard_tests::process::{Cluster, hoard_path};
 
@@ -16,7 +17,7 @@ use self::unfinished::Unfinished;
 use super::{End, Stored, check, copy_folder, files};
 use crate::backup::recorded::{fill, recording_path};
 use crate::import::contents::{Server, assert_same};
-use crate::release::{RECORDED, Release, V0_1_2, V0_1_3};
+use crate::release::{RECORDED, Release};
 
 const LATER: [&str; 3] = ["SET later value", "RPUSH list b", "SREM tree m1"];
 
@@ -72,7 +73,8 @@ fn unfinished_moves_end_with_each_key_in_one_database() {
 
 #[test]
 fn unfinished_moves_are_read_from_the_excerpts_after_a_snapshot() {
-    verify_all(&[V0_1_2, V0_1_3], 1, &[("snapshot", Moment::KilledDuring(Unfinished::Moves))]);
+    let releases = Vec::from_iter(RECORDED.into_iter().filter(|it| it.has(Feature::Excerpts)));
+    verify_all(&releases, 1, &[("snapshot", Moment::KilledDuring(Unfinished::Moves))]);
 }
 
 #[test]

@@ -2,15 +2,15 @@
 //!
 //! Each post of the recording shows one state. [`record`] produces them, and therefore never changes.
 
+use scatterhoard_ring::Feature;
 use scatterhoard_writes::{List, Map, Reason, SqlSink, Value, WaitError};
 use sqlx::AssertSqlSafe;
 
 use super::*;
 use crate::backup::recorded::recording_path;
-use crate::import::contents::Server;
+use crate::import::contents::{Server, text};
 use crate::persistence::recorded::{RECORDED_IP, start_on_copies};
 use crate::persistence::{Stored, copy_folder};
-use crate::release::Release;
 
 /// Its batch is in the database, but not confirmed.
 const COMMITTED: i64 = 1;
@@ -35,6 +35,27 @@ const WRITTEN: [&str; 5] = [
     r#"{"id":7,"likes":111}"#,
 ];
 
+/// The arguments of `HOARD.WRITE` before and after the snapshot, for a release that has it. Post 10 does not exist.
+const ROW_WRITES: [[&str; 2]; 2] = [
+    [r#"{"id":8} ID early 5 INIT {"likes":20} ADD likes 1"#, r#"{"id":10} UPDATE {"likes":1}"#],
+    [
+        r#"{"id":9} GROUP 1 ID late 6 INIT {"likes":3} MUL likes 2"#,
+        r#"{"id":8} UPDATE {"title":"new"}"#,
+    ],
+];
+
+/// The rows that they add to [`WRITTEN`].
+const CREATED: [&str; 2] = [r#"{"id":8,"likes":21,"title":"new"}"#, r#"{"id":9,"likes":6}"#];
+
+fn write_rows(release: Release, cluster: &Cluster, writes: &[&str]) {
+    if release.has(Feature::RowWrites) {
+        let mut server = Server::open(cluster.ports(0).any_key(), 0);
+        for arguments in writes {
+            server.run(&format!("HOARD.WRITE default posts {arguments}"));
+        }
+    }
+}
+
 fn post(id: i64) -> Row<'static> {
     Row::new("posts", [("id", id)]).expect("valid")
 }
@@ -45,13 +66,32 @@ async fn like(writes: &Writes, id: i64, count: i64) -> Result<(), WriteError> {
 
 #[test]
 fn each_operation_in_the_queue_of_0_1_3_is_written_once() -> Result<(), Reason> {
-    let path = recording_path("0.1.3/queue");
+    continue_queue(V0_1_3)
+}
+
+#[test]
+fn each_operation_in_the_queue_of_0_1_4_is_written_once() -> Result<(), Reason> {
+    continue_queue(V0_1_4)
+}
+
+fn continue_queue(release: Release) -> Result<(), Reason> {
+    let path = recording_path(release.number).join("queue");
     if !path.exists() {
-        record(V0_1_3, &path)?;
+        record(release, &path)?;
         panic!("{} was missing, and is recorded now; run the test again", path.display());
     }
     let stored = start_on_copies(&[path.join("data")]);
     let cluster = &stored.cluster;
+    if release.has(Feature::RowWrites) {
+        let mut server = Server::open(cluster.ports(0).any_key(), 0);
+        for (key, likes) in [(r#"{"id":8}"#, 21), (r#"{"id":9} GROUP 1"#, 6)] {
+            let line = format!("HOARD.ROW default posts {key} {} null", i64::MAX);
+            let row: serde_json::Value = serde_json::from_str(&text(&server.run(&line)))?;
+            assert_eq!(row["likes"], likes);
+        }
+    }
+    // Their senders are in the folder, so these repetitions have no effect.
+    write_rows(release, cluster, &ROW_WRITES.map(|[with_id, _]| with_id));
     let postgres = Postgres::start();
     runtime().block_on(async {
         let pool = PgPool::connect(&postgres.url()).await?;
@@ -81,7 +121,11 @@ fn each_operation_in_the_queue_of_0_1_3_is_written_once() -> Result<(), Reason> 
         let waited = writes.wait_until_written(Instant::now() + TIMEOUT).await;
         assert!(matches!(waited, Err(WaitError::DeadLetters(1))), "{waited:?}");
         let rows = "SELECT json_strip_nulls(to_json(posts))::text FROM posts ORDER BY id";
-        assert_eq!(sqlx::query_scalar::<_, String>(rows).fetch_all(&pool).await?, WRITTEN);
+        let mut expected = Vec::from(WRITTEN);
+        if release.has(Feature::RowWrites) {
+            expected.extend(CREATED);
+        }
+        assert_eq!(sqlx::query_scalar::<_, String>(rows).fetch_all(&pool).await?, expected);
         Ok(())
     })
 }
@@ -95,7 +139,7 @@ fn record(release: Release, to: &Path) -> Result<(), Reason> {
     runtime.block_on(interrupt_worker(release, cluster, &postgres))?;
     cluster.start(0);
     cluster.wait_ready();
-    runtime.block_on(add_pending_rows(cluster))?;
+    runtime.block_on(add_pending_rows(release, cluster))?;
     cluster.kill(0);
 
     copy_folder(&stored.folder(0), &to.join("data"));
@@ -131,9 +175,15 @@ async fn interrupt_worker(
             .execute(&mut *lock)
             .await?;
         locks.push(lock);
-        like(&writes, id, 10).await?;
+        let mut likes = Counter::new("posts", "likes").row("id", id);
+        if release.has(Feature::RowWrites) {
+            likes = likes.or_insert([("likes", 1000)]);
+        }
+        writes.add(likes, 10).await?;
     }
-    wait_for_number(&pool, "SELECT count(*) FROM pg_locks WHERE NOT granted", 2).await?;
+    // The first attempts of a worker end sooner.
+    let waiting = "SELECT count(*) FROM pg_locks WHERE waitstart < now() - interval '1s'";
+    wait_for_number(&pool, waiting, 2).await?;
     cluster.kill(0);
     locks.pop().expect("the lock of COMMITTED").rollback().await?;
     wait_for_number(&pool, "SELECT max(likes) FROM posts", 11).await?;
@@ -147,7 +197,7 @@ async fn wait_for_number(pool: &PgPool, query: &'static str, number: i64) -> Res
 }
 
 /// Some of the operations are in a snapshot, and the others in the entries after it.
-async fn add_pending_rows(cluster: &Cluster) -> Result<(), Reason> {
+async fn add_pending_rows(release: Release, cluster: &Cluster) -> Result<(), Reason> {
     let writes = Writes::connect(cluster.addresses()).await?;
     let tags = List::new("posts", "tags");
     let votes = Map::new("posts", "votes");
@@ -156,7 +206,9 @@ async fn add_pending_rows(cluster: &Cluster) -> Result<(), Reason> {
     writes.push(tags.row("id", 4), "new").await?;
     writes.remove_member(votes.row("id", 4), "old").await?;
     writes.put(post(5), [("title", "Zoë")]).await?;
+    write_rows(release, cluster, &ROW_WRITES[0]);
     Server::open(cluster.ports(0).any_key(), 0).run("SAVE");
+    write_rows(release, cluster, &ROW_WRITES[1]);
     for (id, count) in [(FROZEN, 100), (REJECTED, 100), (4, 2), (5, 1)] {
         like(&writes, id, count).await?;
     }

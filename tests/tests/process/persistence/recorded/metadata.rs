@@ -15,24 +15,49 @@ use super::start_on_copies;
 use crate::backup::recorded::recording_path;
 use crate::backup::restore;
 use crate::import::contents::{Server, text};
-use crate::persistence::{copy_folder, files};
+use crate::persistence::{check, copy_folder, files};
 
 #[test]
 fn files_are_final_after_a_stop_and_not_after_a_kill() {
     for (end, is_final) in [("stopped", true), ("killed", false)] {
         for recorded in files(&recording_path(&format!("0.1.2/data/cluster-everysec-{end}"))) {
-            let copy = TempDir::new().unwrap();
-            copy_folder(&recorded, copy.path());
-            let copies = runtime().block_on(async {
-                let disk = Arc::new(SystemDisk::new(copy.path().to_owned()));
-                let folder = Folder::open(disk, NodeId::new(1)).await.unwrap();
-                folder.verify(Arc::default()).await.unwrap();
-                folder.copies(folder.map().as_deref()).unwrap()
-            });
+            let copies = read_copy(&recorded, |it| it.copies(it.map().as_deref()).unwrap());
             let has_final = copies.iter().any(|file| file.info().is_final);
             assert_eq!(has_final, is_final, "{}", recorded.display());
         }
     }
+}
+
+#[test]
+fn a_clean_stop_is_known_and_a_kill_is_not() {
+    for (end, count) in [("stopped", 1), ("killed", 0)] {
+        for recorded in files(&recording_path(&format!("0.1.4/data/cluster-everysec-{end}"))) {
+            let stopped = read_copy(&recorded, Folder::stopped_processes);
+            assert_eq!(stopped.len(), count, "{}", recorded.display());
+        }
+    }
+}
+
+fn read_copy<T>(recorded: &Path, read: impl FnOnce(&Folder) -> T) -> T {
+    let copy = TempDir::new().expect("writable");
+    copy_folder(recorded, copy.path());
+    runtime().block_on(async {
+        let disk = Arc::new(SystemDisk::new(copy.path().to_owned()));
+        let folder = Folder::open(disk, NodeId::new(1)).await.expect("it opens");
+        folder.verify(Arc::default()).await.expect("it is intact");
+        read(&folder)
+    })
+}
+
+#[test]
+fn a_node_keeps_its_compression_and_the_files_that_it_has_set_aside() {
+    let stored = start_on_copies(&[recording_path("0.1.4/data/single-always-set-aside")]);
+    assert_setting(&stored.cluster, "compression", "zstd");
+    assert_eq!(stored.open(0, 0).run("GET k"), Value::bulk("new"));
+    wait_until("the warning", Duration::from_secs(60), || {
+        stored.cluster.status(0).to_string().contains("has set aside")
+    });
+    let _report = check(&files(&stored.folder(0).join("set-aside"))[0]).expect_success();
 }
 
 /// The clock of one process was in the year 2070. `token` is a fencing token of the release from the start of that year.
