@@ -26,9 +26,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 #[test]
 fn a_history_under_kills_and_pauses_is_linearizable() {
     let seed = env::var("SEED").map_or_else(|_| fresh_seed(), |seed| seed.parse().unwrap());
-    println!(
-        "replay: SEED={seed} cargo test --test process failover::a_history"
-    );
+    println!("replay: SEED={seed} cargo test --test process failover::a_history");
     let mut cluster = Cluster::new(3);
     let workload = Workload::new(seed);
     let (listens, any_keys) = (cluster.listen_addrs(), cluster.any_key_addrs());
