@@ -1,0 +1,92 @@
+/**
+ * The metrics and spans of one cache or queue, through the global providers of OpenTelemetry. Spans have no values and
+ * no messages of errors. No exported type may name the API, because applications may lack it.
+ */
+import type { Attributes, SpanKind } from "@opentelemetry/api";
+import { CacheError } from "../errors.js";
+import { VERSION, detached, shared } from "../runtime.js";
+import { type Api, loadApi } from "./api.cjs";
+import { Meter } from "./meter.js";
+
+/** A key may have hundreds of kilobytes. */
+const KEY_BYTES_MAX = 256;
+
+export interface TelemetryOptions {
+  /** Exports metrics. Needs the package `@opentelemetry/api`. Default: false. */
+  metrics?: boolean;
+  /** Creates spans for loads and requests. Needs the package `@opentelemetry/api`. Default: false. */
+  spans?: boolean;
+  /** Adds the key to the spans, or the first of several. Default: false. */
+  spanKeys?: boolean;
+}
+
+export const TELEMETRY_OPTIONS = ["metrics", "spans", "spanKeys"] as const;
+
+export class Telemetry {
+  /** Present with the option `metrics`. */
+  readonly meter?: Meter;
+  /** Present with the option `spans`. */
+  private readonly api?: Api;
+  private readonly hasKeys: boolean;
+
+  /** Each span gets the attributes. */
+  constructor(
+    options: TelemetryOptions,
+    private readonly attributes: Record<string, string>,
+  ) {
+    for (const option of TELEMETRY_OPTIONS) {
+      if (typeof (options[option] ?? false) !== "boolean") throw new TypeError(`${option} must be true or false`);
+    }
+    if (options.metrics) this.meter = shared("meter", () => new Meter());
+    if (options.spans) this.api = loadApi();
+    this.hasKeys = options.spanKeys ?? false;
+  }
+
+  /** Runs a loader in a span. See `keys.ts` for names. */
+  load<T>(names: readonly string[], loader: () => Promise<T>): Promise<T> {
+    if (!this.api) return loader();
+    return this.trace("scatterhoard.load", this.api.SpanKind.INTERNAL, this.attributesOf(names), loader);
+  }
+
+  /** Runs a request in a span. It has also failed if it returns a `CacheError`, or a list with one. */
+  request<T>(operation: string, names: readonly string[], send: () => Promise<T>): Promise<T> {
+    this.meter?.followProvider();
+    if (!this.api) return send();
+    const attributes = { ...this.attributesOf(names), "db.system.name": "redis", "db.operation.name": operation };
+    return this.trace("scatterhoard.request", this.api.SpanKind.CLIENT, attributes, send);
+  }
+
+  private attributesOf(names: readonly string[]): Attributes {
+    const attributes: Attributes = { ...this.attributes, "scatterhoard.keys_count": names.length };
+    const key = this.hasKeys ? names[0]?.slice(0, KEY_BYTES_MAX) : undefined;
+    if (key !== undefined) attributes["scatterhoard.key"] = Buffer.from(key, "latin1").toString();
+    return attributes;
+  }
+
+  private async trace<T>(name: string, kind: SpanKind, attributes: Attributes, work: () => Promise<T>): Promise<T> {
+    const { context, trace, SpanStatusCode } = this.api!;
+    const parent = context.active();
+    // The SDK uses the clock and random numbers, which would abort a prerender of Next.js.
+    const span = detached(() => trace.getTracer("scatterhoard", VERSION).startSpan(name, { kind, attributes }, parent));
+    const fail = (error: unknown) =>
+      span.setAttribute("error.type", typeOf(error)).setStatus({ code: SpanStatusCode.ERROR });
+    try {
+      const result = await context.with(trace.setSpan(parent, span), work);
+      const error = [result].flat().find((reply) => reply instanceof CacheError);
+      if (error) fail(error);
+      return result;
+    } catch (error) {
+      fail(error);
+      throw error;
+    } finally {
+      detached(() => span.end());
+    }
+  }
+}
+
+/** Minifiers rename classes, but many classes of errors set no `name`. The `name` of another object may be data. */
+function typeOf(error: unknown): string {
+  if (typeof error !== "object" || error === null || !("stack" in error)) return "_OTHER";
+  const { name, constructor } = error as Error;
+  return name === "Error" ? constructor.name : name;
+}
