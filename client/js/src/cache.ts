@@ -65,8 +65,10 @@ export class Cache<Value = unknown> {
    * - A result is still stored up to an hour after `leaseMs`, unless the key was written or invalidated, the Rust
    *   library has loaded it, or the event loop was blocked at the end of the lease. For a missing key, such a load
    *   stores a placeholder, which blocks `SET NX`.
-   * - A call inside a loader waits at most a second for another load of its key. Then it loads without caching. Other
-   *   deadlocks last for `leaseMs`.
+   * - A call waits for at most two loads that give it no result, and not at all for another process if the last value
+   *   of its key could not be stored.
+   * - A call inside a loader does not wait for a load in this process that waits for that loader. The loader of a batch
+   *   waits two seconds for other processes. Then the call loads without caching. Other deadlocks last for `leaseMs`.
    */
   async getOrLoad<Loaded extends Value | undefined>(
     key: Key,
@@ -223,7 +225,7 @@ export class Cache<Value = unknown> {
   }
 
   #load(names: string[], request: LoadRequest): Promise<Map<string, unknown>> {
-    return this.#wait(new Call(this.#context, request).run(names), request.signal);
+    return this.#wait(new Call(this.#context, request, names).run(), request.signal);
   }
 
   /** Returns the values in the order of the keys. */

@@ -7,6 +7,7 @@ import { type Command, type Reply, textOf } from "./connection/resp.js";
 import { CacheError, InDoubt, NotDone } from "./errors.js";
 import { Invalidations } from "./invalidations.js";
 import { NAME_BYTES_MAX } from "./keys.js";
+import { Unstorable } from "./loading/unstorable.js";
 import { type Log, messageOf } from "./log.js";
 import { NearCache } from "./near/near-cache.js";
 import type { Tracking } from "./near/tracking.js";
@@ -31,11 +32,14 @@ export interface Grant {
 export type Lookup =
   | { kind: "hit"; template: Template; usableMs: number; grant?: Grant }
   | { kind: "miss" | "unreadable"; grant?: Grant }
+  /** Another caller has the lease. */
+  | { kind: "leased"; leftMs: number; grant?: undefined }
   /** The cluster was not asked, or has failed. */
   | { kind: "bypassed"; error?: CacheError; grant?: undefined };
 
 export class Levels {
   readonly counters = new Counters();
+  readonly unstorable = new Unstorable();
   readonly client: Client;
   readonly invalidations: Invalidations;
   readonly tracking?: Tracking;
@@ -122,6 +126,7 @@ export class Levels {
 
   private accept(name: string, reply: Reply, sentAt: number): Lookup {
     const lookup = this.parse(reply);
+    if (lookup.kind === "hit") this.unstorable.forget(name);
     if (lookup.kind !== "hit" || this.invalidations.hides(name)) this.near?.remove(name);
     else this.near?.put(name, lookup.template, sentAt + lookup.usableMs);
     return lookup;
@@ -142,6 +147,8 @@ export class Levels {
         return { kind: "hit", template: undefined, usableMs: durationOf(reply[1]) };
       case "load":
         return { kind: "miss", grant: { token: textOf(reply[1]) } };
+      case "wait":
+        return { kind: "leased", leftMs: Number(reply[1]) };
       default:
         return { kind: "miss" };
     }

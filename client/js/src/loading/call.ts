@@ -5,6 +5,7 @@
  * - A follower uses a result only if it arrived before the lookup was sent, the loader started, or an accepted fill
  *   was sent. So no caller gets a value or an error older than a write that was acknowledged before its call.
  * - A call ends its own flights before it waits for others, so batches cannot deadlock.
+ * - A call that stops waiting still looks its key up. If another caller has the lease, it loads and stores nothing.
  */
 import { CacheError, WrongServer } from "../errors.js";
 import { type Grant, type Levels, type Lookup, MISS } from "../levels.js";
@@ -12,9 +13,9 @@ import type { Stored } from "../lifetime.js";
 import type { RunningWork } from "../running-work.js";
 import { now, sleep } from "../runtime.js";
 import { decode } from "../values/format.js";
-import type { Flight, Flights, Outcome } from "./flights.js";
+import { Waiter } from "./deadlock.js";
+import { Flight, type Flights, type Outcome } from "./flights.js";
 import { Leases } from "./leases.js";
-import { outerLoads } from "./nesting.js";
 import type { LoadRequest, Source } from "./source.js";
 
 /** Pauses between lookups while another process loads. `HOARD.WAIT` would block the shared connection. */
@@ -22,8 +23,8 @@ const POLL_MS_MIN = 5;
 const POLL_MS_MAX = 50;
 /** A caller then loads without a lease. More than two, so that only one caller loads after a loader has hung. */
 const WAIT_LEASES_MAX = 2.5;
-/** The same for a call inside a loader, which may be part of a deadlock. */
-const NESTED_WAIT_MS_MAX = 1000;
+/** A caller stops waiting after this many loads that gave it no result. A single failure causes no stampede. */
+const FRUITLESS_WAITS_MAX = 2;
 
 /** The state that the calls of a cache share. */
 export interface CallContext {
@@ -38,31 +39,52 @@ export class Call {
   /** The flights that this call must end. */
   private readonly owned = new Map<string, Flight>();
   private readonly startedAt = now();
-  private readonly isNested = outerLoads().length > 0;
   private readonly arrivedAt: number;
   private readonly givesUpAt: number;
+  private readonly waiter: Waiter;
+  private readonly isNested: boolean;
+  /** The time that each lease of another caller had left at the last lookup. */
+  private readonly leasesLeftMs = new Map<string, number>();
+  private fruitlessWaitsCount = 0;
 
+  /** The names must differ. */
   constructor(
     private readonly context: CallContext,
     private readonly request: LoadRequest,
+    private readonly names: string[],
   ) {
     this.arrivedAt = context.flights.tick();
-    const waitMs = WAIT_LEASES_MAX * context.levels.settings.leaseMs;
-    this.givesUpAt = this.startedAt + (this.isNested ? Math.min(waitMs, NESTED_WAIT_MS_MAX) : waitMs);
+    this.givesUpAt = this.startedAt + WAIT_LEASES_MAX * context.levels.settings.leaseMs;
+    this.waiter = new Waiter(context.source.databases, () => this.missingNames());
+    this.isNested = this.waiter.outer.length > 0;
   }
 
-  /** Returns a value or `undefined` for each of the names, which must differ. */
-  async run(names: string[]): Promise<Map<string, unknown>> {
+  /** Returns a value or `undefined` for each name. */
+  run(): Promise<Map<string, unknown>> {
+    return this.isNested ? this.waiter.blockOuter(() => this.collect()) : this.collect();
+  }
+
+  private async collect(): Promise<Map<string, unknown>> {
+    const { names } = this;
     if (this.isNested) await this.loadAlone(names.filter((name) => this.context.source.isRecursive(name)));
     while (this.values.size < names.length) {
-      const followed = this.join(names.filter((name) => !this.values.has(name)));
+      const followed = this.join(this.missingNames());
       await this.completeFlights();
-      if (followed.size > 0) await this.follow(followed, new Set(names));
+      if (followed.size === 0) continue;
+      if (!this.isNested || (await this.waiter.waitFor(followed))) await this.follow(followed, new Set(names));
     }
     return this.values;
   }
 
-  /** Starts flights for the names that have none. Returns the outcomes of the others. */
+  private missingNames(): string[] {
+    return this.names.filter((name) => !this.values.has(name));
+  }
+
+  private isPatient(name: string): boolean {
+    return this.fruitlessWaitsCount < FRUITLESS_WAITS_MAX && !this.waiter.impatient.has(name);
+  }
+
+  /** Starts flights for the names that have none to wait for. Returns the outcomes of the others. */
   private join(names: string[]): Map<string, Promise<Outcome>> {
     this.request.signal?.throwIfAborted();
     const { flights, levels } = this.context;
@@ -72,8 +94,13 @@ export class Call {
     const followed = new Map<string, Promise<Outcome>>();
     for (const name of names) {
       const flight = flights.find(name);
-      if (flight) followed.set(name, flight.follow(this.isNested ? this.givesUpAt : Infinity));
-      else this.owned.set(name, flights.start(name, deadline));
+      if (!flight) {
+        this.owned.set(name, flights.start(name, deadline));
+      } else if (this.isPatient(name) && levels.unstorable.reasonOf(name) !== "uncacheable") {
+        followed.set(name, flight.follow(this.isNested ? this.givesUpAt : Infinity));
+      } else {
+        this.owned.set(name, new Flight(deadline));
+      }
     }
     return followed;
   }
@@ -87,13 +114,15 @@ export class Call {
         if (this.arrivedAt < outcome.readAt && outcome.names.every((it) => asked.has(it))) throw outcome.error;
         foreignFailures.add(outcome);
       }
+      if (outcome.kind === "interrupted") foreignFailures.add(outcome);
       if (outcome.kind === "hit" || outcome.kind === "loaded") this.accept(name, outcome);
       else if (outcome.kind === "uncacheable" || this.stopsFollowing(outcome)) alone.push(name);
     }
+    if (foreignFailures.size > 0) this.fruitlessWaitsCount++;
     await this.loadAlone(alone);
   }
 
-  /** Ends a deadlock of nested loads, and a queue of callers that fail one after the other. */
+  /** Ends a deadlock that was not detected, and a queue of callers that leave one after the other. */
   private stopsFollowing({ kind }: Outcome): boolean {
     return now() >= this.givesUpAt && (this.isNested || kind !== "overdue");
   }
@@ -119,7 +148,11 @@ export class Call {
         const leaseEndsAt = now() + levels.settings.leaseMs;
         const lookups = await levels.acquire([...this.owned.keys()]);
         this.takeHits(lookups, readAt);
-        if (lookups.size > 0) await this.loadAndReload(lookups, leaseEndsAt);
+        if (lookups.size === 0) break;
+        for (const name of this.owned.keys()) this.waiter.own(name);
+        this.countHandovers(lookups);
+        await this.loadAndReload(lookups, leaseEndsAt);
+        if (this.isNested) this.waiter.findDeadlocks(this.owned.keys());
       }
     } finally {
       for (const name of this.owned.keys()) this.endFlight(name, { kind: "abandoned" });
@@ -140,20 +173,33 @@ export class Call {
     }
   }
 
+  /** A lease with more time than before is a new one. So the earlier load has stored nothing. */
+  private countHandovers(lookups: Map<string, Lookup>): void {
+    let hasChanged = false;
+    for (const [name, lookup] of lookups) {
+      if (lookup.kind !== "leased") continue;
+      hasChanged ||= lookup.leftMs > (this.leasesLeftMs.get(name) ?? Infinity);
+      this.leasesLeftMs.set(name, lookup.leftMs);
+    }
+    if (hasChanged) this.fruitlessWaitsCount++;
+  }
+
   private endFlight(name: string, outcome: Outcome): void {
     this.context.flights.end(name, this.owned.get(name)!, outcome);
     this.owned.delete(name);
+    this.waiter.disown(name);
   }
 
   private async loadAndReload(lookups: Map<string, Lookup>, leaseEndsAt: number): Promise<void> {
     const { levels } = this.context;
-    const { missing, stale, unleased, unreadable } = plan(lookups, { hasGivenUp: now() >= this.givesUpAt });
+    const { missing, stale, unleased, unreadable, busy } = plan(lookups, { hasGivenUp: now() >= this.givesUpAt });
+    const unawaited = busy.filter((name) => !this.isPatient(name) || levels.unstorable.reasonOf(name));
     const leasesOf = (grants: Map<string, Grant>) => new Leases(levels, this.request.lifetime, grants, leaseEndsAt);
     // The cluster grants no lease while it has a value.
     const deletions = await levels.attempt(unreadable.map((name) => ["DEL", name]));
     const degraded = unleased.concat(unreadable.filter((_, index) => deletions[index] instanceof CacheError));
     try {
-      if (missing.size + degraded.length > 0) await this.load(leasesOf(missing), degraded);
+      if (missing.size + degraded.length + unawaited.length > 0) await this.load(leasesOf(missing), degraded, unawaited);
     } catch (error) {
       await leasesOf(stale).release();
       throw error;
@@ -161,26 +207,28 @@ export class Call {
     if (stale.size > 0) await this.reload(leasesOf(stale));
   }
 
-  /** The values of the degraded names are not cached: without a lease, no invalidation would reach their load. */
-  private async load(leases: Leases, degraded: string[]): Promise<void> {
+  /** Only the values with a lease are cached: no invalidation would reach the load of the others. */
+  private async load(leases: Leases, degraded: string[], unawaited: string[]): Promise<void> {
     const { flights, levels, source } = this.context;
-    const names = [...leases.names, ...degraded];
+    const names = [...leases.names, ...degraded, ...unawaited];
     const isDegraded = degraded.length > 0;
     let loadedAt = Infinity;
+    this.waiter.needsPermit = isDegraded;
     const run = () => {
+      this.waiter.needsPermit = false;
       loadedAt = flights.tick();
-      return source.load(this.request, names, { isDegraded, isStored: degraded.length < names.length });
+      return source.load(this.request, names, { isDegraded, isStored: leases.names.length > 0, caller: this.waiter });
     };
     levels.counters.misses += names.length;
     const values = await (isDegraded ? source.withPermit(run) : run()).catch(async (error: unknown) => {
       const released = leases.release();
-      const failure = { kind: "failed", error, names, readAt: loadedAt } as const;
-      if (!this.request.signal?.aborted && !mayBeAbort(error)) for (const name of names) this.endFlight(name, failure);
+      const failure: Outcome = mayBeAbort(error) ? { kind: "interrupted" } : { kind: "failed", error, names, readAt: loadedAt };
+      if (!this.request.signal?.aborted) for (const name of names) this.endFlight(name, failure);
       // The error may end the process.
       await released;
       throw error;
     });
-    const encoded = source.encode(values);
+    const encoded = source.encode(names, values);
     const filledAt = flights.tick();
     const filled = await leases.fill(encoded);
     for (const name of names) {
@@ -211,7 +259,7 @@ export class Call {
   private async reload(leases: Leases): Promise<void> {
     const { levels, source, running } = this.context;
     if (!levels.settings.backgroundReload) {
-      for (const [name, value] of await source.reload(this.request, leases)) this.values.set(name, value);
+      for (const [name, value] of await source.reload(this.request, leases, this.waiter)) this.values.set(name, value);
     } else {
       running.add(source.reloadInBackground(this.request, leases));
     }
@@ -234,17 +282,19 @@ function mayBeAbort(error: unknown): boolean {
   return typeof error !== "object";
 }
 
-/** Sorts names by their next step. Those that another process is loading are left out. */
+/** Sorts names by their next step. Another caller is loading the busy ones. */
 function plan(lookups: Map<string, Lookup>, { hasGivenUp }: { hasGivenUp: boolean }) {
   const missing = new Map<string, Grant>();
   const stale = new Map<string, Grant>();
   const unleased = [];
   const unreadable = [];
+  const busy = [];
   for (const [name, lookup] of lookups) {
     if (lookup.kind === "bypassed" && lookup.error instanceof WrongServer) throw lookup.error;
     if (lookup.grant) (lookup.kind === "hit" ? stale : missing).set(name, lookup.grant);
     else if (lookup.kind === "bypassed" || hasGivenUp) unleased.push(name);
     else if (lookup.kind === "unreadable") unreadable.push(name);
+    else busy.push(name);
   }
-  return { missing, stale, unleased, unreadable };
+  return { missing, stale, unleased, unreadable, busy };
 }

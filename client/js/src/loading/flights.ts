@@ -12,6 +12,8 @@ export type Outcome =
   | { kind: "failed"; error: unknown; names: string[]; readAt: number }
   /** The result cannot be copied, so each follower loads its own. */
   | { kind: "uncacheable" }
+  /** The loader has failed, perhaps because of a signal of its caller. A follower takes over. */
+  | { kind: "interrupted" }
   /** The owner has left, or is too slow. A follower takes over. */
   | { kind: "abandoned" }
   | { kind: "overdue" };

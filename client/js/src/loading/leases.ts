@@ -75,6 +75,8 @@ export class Leases {
     const isStorable = stored !== undefined && !levels.invalidations.hides(lease.name);
     const entry = isStorable ? this.lifetime.entryOf(stored) : undefined;
     const [reply] = entry ? await levels.attempt([["HOARD.FILL", lease.name, lease.token, ...entry]]) : [];
+    if (reply instanceof Refused || (isStorable && !entry)) levels.unstorable.add(lease.name, "rejected");
+    else if (entry) levels.unstorable.forget(lease.name);
     if (reply === 1 || (entry && reply === 0 && (await this.fillLate(lease, entry)))) return true;
     const commands = releaseCommands(lease);
     // The old value is known to be outdated, and nothing will replace it.

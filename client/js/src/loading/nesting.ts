@@ -1,13 +1,20 @@
 /** Detects calls inside a loader. The load that such a call would wait for may itself be waiting for that loader. */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { shared } from "../runtime.js";
+import type { Waiter } from "./deadlock.js";
 
 export interface OuterLoad {
   /** See `databaseOf`. */
-  database: string;
+  databases: readonly string[];
   names: ReadonlySet<string>;
   /** Nested loads share its permit. Otherwise they could wait for each other. */
   isDegraded: boolean;
+  /** The call whose flights wait for the loader. */
+  caller: Waiter | undefined;
+  /** The running calls inside the loader. */
+  calls: Set<Waiter>;
+  /** The start of their first wait for another process. */
+  remoteSince?: number;
 }
 
 const { storage, running } = shared("nesting", () => ({
@@ -20,12 +27,18 @@ export function outerLoads(): OuterLoad[] {
   return storage.getStore()?.filter((load) => running.has(load)) ?? [];
 }
 
+export function sharesDatabase(first: readonly string[], second: readonly string[]): boolean {
+  return first.some((database) => second.includes(database));
+}
+
 export async function runAsLoad<T>(load: OuterLoad, loader: () => Promise<T>): Promise<T> {
   running.add(load);
+  if (load.caller) load.caller.load = load;
   try {
     return await storage.run([...outerLoads(), load], loader);
   } finally {
     running.delete(load);
+    if (load.caller) load.caller.load = undefined;
     // In Node.js 22, an enabled storage slows down each promise of the process.
     if (running.size === 0) storage.disable();
   }

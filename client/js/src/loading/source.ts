@@ -6,8 +6,9 @@ import type { Lifetime, Stored } from "../lifetime.js";
 import { messageOf } from "../log.js";
 import { abortable, startTimer } from "../runtime.js";
 import { encode } from "../values/format.js";
+import type { Waiter } from "./deadlock.js";
 import type { Leases } from "./leases.js";
-import { outerLoads, runAsLoad } from "./nesting.js";
+import { outerLoads, runAsLoad, sharesDatabase } from "./nesting.js";
 import { Semaphore } from "./semaphore.js";
 
 /** Loads of a key inside its own loader. An asynchronous recursion would not overflow the stack. */
@@ -22,34 +23,40 @@ export interface LoadRequest {
   signal: AbortSignal | undefined;
 }
 
+interface LoadMode {
+  isDegraded?: boolean;
+  isStored?: boolean;
+  caller?: Waiter;
+}
+
 export class Source {
+  readonly databases: readonly string[];
   private readonly backgroundReloads: Semaphore;
   private readonly degradedLoads: Semaphore;
-  private readonly database: string;
 
   constructor(private readonly levels: Levels) {
     this.backgroundReloads = new Semaphore(BACKGROUND_RELOADS_MAX, levels.settings.hungMs);
     this.degradedLoads = new Semaphore(levels.settings.degradedLoadsMax, levels.settings.hungMs);
-    this.database = levels.settings.addresses.map(databaseOf).sort().join();
+    this.databases = levels.settings.addresses.map(databaseOf);
   }
 
   /** Returns true if a loader of this name has led to the current code. */
   isRecursive(name: string): boolean {
-    const { length } = outerLoads().filter((load) => load.database === this.database && load.names.has(name));
+    const { length } = outerLoads().filter((load) => load.names.has(name) && sharesDatabase(load.databases, this.databases));
     if (length > RECURSIONS_MAX) throw new RangeError("a loader keeps asking for its own key");
     return length > 0;
   }
 
   /** A load whose result will be stored outlives its caller. Otherwise short timeouts would keep the cache empty. */
-  async load(request: LoadRequest, names: string[], { isDegraded = false, isStored = false } = {}) {
+  async load(request: LoadRequest, names: string[], mode: LoadMode = {}) {
+    const { isDegraded, isStored } = mode;
     const { counters, settings, log } = this.levels;
     const { signal } = request;
     signal?.throwIfAborted();
     counters.loads++;
     if (isDegraded) counters.degradedLoads++;
     const controller = new AbortController();
-    const load = { database: this.database, names: new Set(names), isDegraded };
-    const loading = runAsLoad(load, () => request.loader(names, signal && !isStored ? signal : controller.signal));
+    const loading = this.run(names, mode, () => request.loader(names, signal && !isStored ? signal : controller.signal));
     const abort = () => {
       if (!signal?.aborted) return;
       log.warnOnce("a loader without a caller was aborted; if it is only slow, raise `leaseMs`");
@@ -68,11 +75,17 @@ export class Source {
     }
   }
 
+  /** Runs a loader without counting it. */
+  run<T>(names: string[], { isDegraded = false, caller }: LoadMode, loader: () => Promise<T>): Promise<T> {
+    const load = { databases: this.databases, names: new Set(names), isDegraded, caller, calls: new Set<Waiter>() };
+    return runAsLoad(load, loader);
+  }
+
   /** Stores and returns new values. Returns none if the loader fails. */
-  async reload(request: LoadRequest, leases: Leases): Promise<Map<string, unknown>> {
+  async reload(request: LoadRequest, leases: Leases, caller?: Waiter): Promise<Map<string, unknown>> {
     try {
-      const values = await this.load(request, leases.names, { isStored: true });
-      await leases.fill(this.encode(values));
+      const values = await this.load(request, leases.names, { isStored: true, caller });
+      await leases.fill(this.encode(leases.names, values));
       return new Map(leases.names.map((name) => [name, values.get(name)]));
     } catch (error) {
       const isAborted = request.signal?.aborted;
@@ -99,8 +112,8 @@ export class Source {
     throw new Overloaded(`the cluster is unavailable, and ${degradedLoadsMax} other loaders are running`);
   }
 
-  /** Leaves out the values that cannot be cached. */
-  encode(values: Map<string, unknown>): Map<string, Stored> {
+  /** Leaves out the names whose values cannot be cached, and remembers them. */
+  encode(names: string[], values: Map<string, unknown>): Map<string, Stored> {
     const { types, compression } = this.levels.settings;
     const encoded = new Map<string, Stored>();
     for (const [name, value] of values) {
@@ -109,6 +122,11 @@ export class Source {
       } catch (error) {
         this.levels.log.warnOnce(`a value is not cached: ${messageOf(error)}`);
       }
+    }
+    const { unstorable } = this.levels;
+    for (const name of names) {
+      if (!encoded.has(name)) unstorable.add(name, "uncacheable");
+      else if (unstorable.reasonOf(name) === "uncacheable") unstorable.forget(name);
     }
     return encoded;
   }
