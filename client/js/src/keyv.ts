@@ -1,9 +1,11 @@
 /** A store for Keyv 5 and 6, and so for cache-manager and NestJS. Each namespace has a tag, which `clear` uses. */
 import { EventEmitter } from "node:events";
+import { inspect } from "node:util";
 import { Cache } from "./cache.js";
 import { Unavailable } from "./errors.js";
 import type { Key } from "./keys.js";
-import type { CacheOptions } from "./settings.js";
+import { Log } from "./log.js";
+import { type CacheOptions, PATIENCE } from "./settings.js";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- No other type fits the declarations of both releases.
 type ByRelease = any;
@@ -21,11 +23,15 @@ export class KeyvScatterhoard extends EventEmitter {
   #isKeyv6 = false;
   readonly #cache: Cache;
   readonly #name: string;
+  readonly #log: Log;
 
   /** As in other stores, values do not expire by default. */
   constructor(options: KeyvScatterhoardOptions) {
     super();
-    this.#cache = new Cache({ ...options, ttlMs: options.ttlMs ?? Infinity, jitter: 0 });
+    // The callers of a store can fall back to their source, like those with a loader.
+    const own = { ttlMs: options.ttlMs ?? Infinity, jitter: 0, [PATIENCE]: 1 };
+    this.#cache = new Cache({ ...options, ...own });
+    this.#log = new Log(options.name, options.onWarning);
     this.#name = options.name;
   }
 
@@ -85,9 +91,18 @@ export class KeyvScatterhoard extends EventEmitter {
     await this.#cache.close();
   }
 
-  #ttlOf(time: number | undefined): number | undefined {
-    if (typeof time !== "number") return undefined;
-    return Math.max(0, this.#isKeyv6 ? time - Date.now() : time);
+  /** Keyv 5 passes on whatever it gets, such as the text of an environment variable. */
+  #ttlOf(time: unknown): number | undefined {
+    if (time === undefined || time === null) return undefined;
+    const isNumeric = typeof time === "string" ? time.trim() !== "" : ["number", "bigint"].includes(typeof time);
+    const timeMs = isNumeric ? Number(time) : NaN;
+    if (Number.isNaN(timeMs)) {
+      const effect = typeof time === "number" ? "the value is not stored" : "it is ignored";
+      this.#log.warnOnce(`the time to live ${inspect(time)} is not a number of milliseconds, so ${effect}`);
+    }
+    if (typeof time === "number") return Math.max(0, this.#isKeyv6 ? time - Date.now() : time);
+    // For Keyv, 0 means no time to live.
+    return timeMs ? Math.max(0, timeMs) : undefined;
   }
 
   #keyOf(key: string): Key {

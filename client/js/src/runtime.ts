@@ -17,7 +17,15 @@ export function shared<T>(name: string, create: () => T): T {
 }
 
 const realTimers = shared("timers", () => ({ start: timers.setTimeout, repeat: timers.setInterval }));
-const contextOfImport = shared("context", () => new AsyncResource("scatterhoard"));
+
+/** Jest reports each resource as an open handle, unless `hasRef` denies it. */
+class Context extends AsyncResource {
+  hasRef(): boolean {
+    return false;
+  }
+}
+
+const contextOfImport = shared("context", () => new Context("scatterhoard"));
 
 /** Returns monotonic milliseconds. Test frameworks freeze `performance` and `hrtime`, but not this clock. */
 export function now(): number {

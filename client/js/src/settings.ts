@@ -65,6 +65,9 @@ type NumberOption = keyof typeof NUMBERS;
 /** Calls that cannot fall back to a loader wait for this many timeouts. */
 export const PATIENT_TIMEOUTS = 5;
 
+/** The key of an internal option that replaces that number. */
+export const PATIENCE = Symbol("patience");
+
 export interface Settings extends Record<NumberOption, number> {
   addresses: Address[];
   prefix: string;
@@ -76,7 +79,7 @@ export interface Settings extends Record<NumberOption, number> {
   types: CustomTypes;
 }
 
-export function parseSettings(options: CacheOptions): Settings {
+export function parseSettings(options: CacheOptions & { [PATIENCE]?: number }): Settings {
   if (!("zstdCompressSync" in zlib)) throw new Error("scatterhoard needs Node.js 22.15 or later, for zstd");
   const others = ["urls", "name", "backgroundReload", "compression", "types", "onWarning"];
   checkOptions(options, [...others, ...Object.keys(NUMBERS)]);
@@ -91,7 +94,7 @@ export function parseSettings(options: CacheOptions): Settings {
     ...numbers,
     addresses: parseAddresses(options.urls),
     prefix: `${encodeText(name)}:`,
-    patienceMs: PATIENT_TIMEOUTS * numbers.timeoutMs,
+    patienceMs: (options[PATIENCE] ?? PATIENT_TIMEOUTS) * numbers.timeoutMs,
     hungMs: numbers.leaseMs + PATIENT_TIMEOUTS * numbers.timeoutMs,
     backgroundReload,
     compression: parseCompression("compression", options.compression),

@@ -1,5 +1,5 @@
 /** Sends the commands of one cache, with retries and a circuit breaker. Errors are returned in place of replies. */
-import { CacheError, InDoubt, NotDone, Refused, Unavailable } from "../errors.js";
+import { CacheError, InDoubt, NotDone, Refused, Unavailable, WrongServer } from "../errors.js";
 import type { Log } from "../log.js";
 import { now, sleep } from "../runtime.js";
 import type { Request } from "./connection.js";
@@ -100,7 +100,10 @@ export class Client {
       if (this.failuresCount++ === 0) this.log.warn(`the cluster is unavailable: ${replies[0]?.message}`);
       return;
     }
-    if (this.failuresCount > 0) this.log.warn("the cluster is available again");
+    // Callers such as Keyv hide this error.
+    const wrong = replies.find((reply) => reply instanceof WrongServer);
+    if (wrong) this.log.warnOnce(`nothing is cached: ${wrong.message}`);
+    else if (this.failuresCount > 0) this.log.warn("the cluster is available again");
     this.failuresCount = 0;
     const refusal = replies.find((reply) => reply instanceof Refused);
     if (refusal) this.log.warnOnce(`the cluster refused a command: ${refusal.message}`);
