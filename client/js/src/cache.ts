@@ -117,7 +117,8 @@ export class Cache<Value = unknown> {
     original: (this: This, ...args: Args) => Result,
     options: NoInfer<CachedOptions<Args, This>> = {},
   ): CachedFunction<Args, Awaited<Result>, This> {
-    return cacheFunction(this as Cache, { name, original, options, types: this.#levels.settings.types });
+    const { settings, log } = this.#levels;
+    return cacheFunction(this as Cache, { name, original, options, types: settings.types, log });
   }
 
   /** Reads without loading. Rejects with `NotDone` if the cluster is unavailable. */
@@ -130,6 +131,12 @@ export class Cache<Value = unknown> {
   /** Like `get`. Keys without a value are left out. */
   async getMany<K extends Key>(keys: Iterable<K>): Promise<Map<K, Value>> {
     return this.#readMany(this.#namesOf(keys), (names) => this.#wait(this.#levels.getRemote(names)));
+  }
+
+  /** Like `get`, but returns true if there is a value. A cached "not found" is none. */
+  async exists(key: Key): Promise<boolean> {
+    const value = await this.get(key);
+    return value !== undefined && !(value === null && this.#levels.settings.nullIsNotFound);
   }
 
   /** Stores a value. If it cannot be cached, this deletes the old one and rejects with a `TypeError`. */

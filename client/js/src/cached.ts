@@ -1,8 +1,9 @@
 /** Cached functions, and the keys of their calls: `byEmail("ada@example.com")`. */
 import { createHash } from "node:crypto";
 import type { SetOptions } from "./lifetime.js";
-import { messageOf } from "./log.js";
-import { checkOptions } from "./settings.js";
+import { type Log, messageOf } from "./log.js";
+import { checkBoolean, checkOptions } from "./settings.js";
+import { canonicalText, literalOf } from "./values/canonical.js";
 import { pack } from "./values/pack.js";
 import { copyOf } from "./values/template.js";
 import type { CustomTypes, Packed } from "./values/types.js";
@@ -10,11 +11,18 @@ import { unpack } from "./values/unpack.js";
 
 /** Longer arguments are hashed. */
 const READABLE_LENGTH_MAX = 200;
+/** Further names of a cache are not checked. */
+const NAMES_COUNT_MAX = 4096;
+
+/** The first function of each name, by cache. */
+const originals = new WeakMap<Backend, Map<string, WeakRef<object>>>();
 
 export interface CachedOptions<Args extends unknown[], This = unknown> extends Omit<SetOptions, "tags"> {
   /** Returns the data that the result depends on. Default: all arguments. `this` is forwarded only with this option. */
   key?: (this: This, ...args: Args) => unknown;
   tags?: readonly string[] | ((this: This, ...args: Args) => readonly string[]);
+  /** Leaves the order of properties, maps and sets out of the key. Default: false. */
+  sortKeys?: boolean;
 }
 
 export interface CachedFunction<Args extends unknown[], Result, This = unknown> {
@@ -33,27 +41,39 @@ interface Definition<Args extends unknown[], Result, This> {
   original: (this: This, ...args: Args) => Result;
   options: CachedOptions<Args, This>;
   types: CustomTypes;
+  log: Log;
 }
 
 export function cacheFunction<Args extends unknown[], Result, This>(
   backend: Backend,
-  { name, original, options, types }: Definition<Args, Result, This>,
+  { name, original, options, types, log }: Definition<Args, Result, This>,
 ): CachedFunction<Args, Awaited<Result>, This> {
   if (typeof name !== "string" || !/^[^(]+$/.test(name) || typeof original !== "function") {
     throw new TypeError('cached needs a name without "(", and a function, as in cached("byEmail", findUser)');
   }
-  checkOptions(options, ["key", "tags", "ttlMs", "softTtlMs"]);
+  checkOptions(options, ["key", "tags", "ttlMs", "softTtlMs", "sortKeys"]);
   const { key: select, tags, ttlMs, softTtlMs } = options;
+  const format = { types, sortKeys: checkBoolean("sortKeys", options.sortKeys) };
+  const argumentsCountMax = argumentsCountMaxOf(original);
+  if (!claimName(backend, name, original)) {
+    log.warnOnce(`two functions are named ${name}, and share their results; give each its own name`);
+  }
 
   function identify(self: This, args: Args): CallKey {
-    if (!select) return keyOf(name, args, types);
+    if (!select) return keyOf(name, args, format);
     const selected = select.apply(self, args);
     if (selected === undefined) throw new TypeError(`\`key\` of ${name} returned undefined`);
-    return keyOf(name, [selected], types);
+    return keyOf(name, [selected], format);
   }
 
   async function cached(this: This, ...args: Args): Promise<Awaited<Result>> {
     trimUndefined(args);
+    if (!select && (args.length > argumentsCountMax || (isIteration(args) && original.length < args.length))) {
+      log.warnOnce(
+        `${name} got surplus arguments, which are part of its key, so \`invalidate\` may miss it; ` +
+          "write list.map((it) => f(it)), or use the option `key`",
+      );
+    }
     const self = (select ? this : undefined) as This;
     const { key, packed } = identify(self, args);
     // The function runs after a lookup. By then, the caller may have changed the objects that the key was made of.
@@ -71,6 +91,26 @@ export function cacheFunction<Args extends unknown[], Result, This>(
   return Object.assign(cached, { invalidate });
 }
 
+/** Returns false if another function has the name. Equal source would prove nothing: closures may differ. */
+function claimName(backend: Backend, name: string, original: object): boolean {
+  const known = originals.get(backend) ?? new Map<string, WeakRef<object>>();
+  if (known.has(name)) return known.get(name)?.deref() === original;
+  if (known.size < NAMES_COUNT_MAX) originals.set(backend, known.set(name, new WeakRef(original)));
+  return true;
+}
+
+/** `length` ends before the first default or rest parameter, so only the source can tell if it is the maximum. */
+function argumentsCountMaxOf(original: { length: number }): number {
+  const source = Function.prototype.toString.call(original).replace(/\/\*.*?\*\//gs, "");
+  const [parameters = ""] = source.split(/\)|=>/, 1);
+  return /[=./]/.test(parameters) || /\barguments\b|\[native code]/.test(source) ? Infinity : original.length;
+}
+
+/** Returns true for the arguments that `map` and `forEach` pass: an item, its index, and the array. */
+function isIteration(args: unknown[]): boolean {
+  return args.length === 3 && Array.isArray(args[2]) && typeof args[1] === "number" && args[2][args[1]] === args[0];
+}
+
 /** Makes `f(1, undefined)` the same call as `f(1)`, also for the function. */
 function trimUndefined(args: unknown[]): void {
   while (args.length > 0 && args.at(-1) === undefined) args.pop();
@@ -82,7 +122,7 @@ interface CallKey {
   packed?: Packed;
 }
 
-function keyOf(name: string, parts: unknown[], types: CustomTypes): CallKey {
+function keyOf(name: string, parts: unknown[], { types, sortKeys }: { types: CustomTypes; sortKeys: boolean }): CallKey {
   const literals = parts.map(literalOf);
   if (!literals.includes(undefined)) {
     const text = literals.join();
@@ -90,19 +130,15 @@ function keyOf(name: string, parts: unknown[], types: CustomTypes): CallKey {
   }
   try {
     const packed = pack(parts, types);
-    return { key: `${name}(${digestOf(packed.body, packed.annotations ?? "")})`, packed };
+    const digest = sortKeys
+      ? digestOf("sorted", canonicalText(unpack(packed, types), types))
+      : digestOf(packed.body, packed.annotations ?? "");
+    return { key: `${name}(${digest})`, packed };
   } catch (cause) {
     throw new TypeError(`invalid key of ${name}: ${messageOf(cause)}; select plain data with the option \`key\``, {
       cause,
     });
   }
-}
-
-function literalOf(value: unknown): string | undefined {
-  if (typeof value === "string") return JSON.stringify(value);
-  if (typeof value === "bigint") return `${value}n`;
-  if (typeof value === "number") return Object.is(value, -0) ? "-0" : String(value);
-  return typeof value === "boolean" || value === null || value === undefined ? String(value) : undefined;
 }
 
 function digestOf(first: string | Buffer, second: string | Buffer): string {

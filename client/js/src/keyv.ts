@@ -12,7 +12,7 @@ type ByRelease = any;
 
 export type KeyvScatterhoardOptions = Omit<
   CacheOptions,
-  "softTtlMs" | "backgroundReload" | "notFoundTtlMs" | "jitter" | "leaseMs" | "degradedLoadsMax"
+  "softTtlMs" | "backgroundReload" | "notFoundTtlMs" | "nullIsNotFound" | "jitter" | "leaseMs" | "degradedLoadsMax"
 >;
 
 export class KeyvScatterhoard extends EventEmitter {
@@ -52,7 +52,7 @@ export class KeyvScatterhoard extends EventEmitter {
   }
 
   async has(key: string): Promise<boolean> {
-    return (await this.get(key)) !== undefined;
+    return this.#cache.exists(this.#keyOf(key));
   }
 
   async hasMany(keys: string[]): Promise<boolean[]> {

@@ -3,12 +3,13 @@ import type { Command } from "./connection/resp.js";
 import { encodeTag } from "./keys.js";
 import { detached } from "./runtime.js";
 import { type Settings, checkNumber } from "./settings.js";
-import { stamped } from "./values/format.js";
+import { encode, stamped } from "./values/format.js";
 
 /** A limit of the server. */
 const TAGS_COUNT_MAX = 32;
 /** About 3,000 years. Longer times mean "never": the server would refuse some. */
 const DURATION_MS_MAX = 1e14;
+const NULL = encode(null, new Map());
 
 export interface SetOptions {
   /** Replaces the setting of the cache. */
@@ -40,7 +41,8 @@ export class Lifetime {
 
   /** Returns the value and the options for `HOARD.SET` and `HOARD.FILL`, or nothing if the time to live is 0. */
   entryOf(stored: Stored): Command | undefined {
-    const ttlMs = stored ? this.ttlMs : Math.min(this.ttlMs, this.settings.notFoundTtlMs);
+    const isFound = stored && !(this.settings.nullIsNotFound && stored.equals(NULL));
+    const ttlMs = isFound ? this.ttlMs : Math.min(this.ttlMs, this.settings.notFoundTtlMs);
     if (ttlMs === 0) return undefined;
     // One factor for both deadlines keeps their ratio. Next.js aborts a prerender that uses random numbers.
     const factor = 1 - this.settings.jitter * detached(Math.random);

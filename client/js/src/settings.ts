@@ -19,6 +19,8 @@ export interface CacheOptions {
   backgroundReload?: boolean;
   /** Time to live of the result `undefined`; `ttlMs` also limits it. Default: one minute. */
   notFoundTtlMs?: number;
+  /** Applies `notFoundTtlMs` to `null` too, which ORMs return for a missing row. It stays `null`. Default: false. */
+  nullIsNotFound?: boolean;
   /** Each time to live is randomly shorter by up to this fraction. Default: 0.1. */
   jitter?: number;
   /** Memory of the near cache. Default: 0, no near cache. */
@@ -75,17 +77,17 @@ export interface Settings extends Record<NumberOption, number> {
   /** A loader that has run for this long counts as hung. */
   hungMs: number;
   backgroundReload: boolean;
+  nullIsNotFound: boolean;
   compression: Compression;
   types: CustomTypes;
 }
 
 export function parseSettings(options: CacheOptions & { [PATIENCE]?: number }): Settings {
   if (!("zstdCompressSync" in zlib)) throw new Error("scatterhoard needs Node.js 22.15 or later, for zstd");
-  const others = ["urls", "name", "backgroundReload", "compression", "types", "onWarning"];
+  const others = ["urls", "name", "backgroundReload", "nullIsNotFound", "compression", "types", "onWarning"];
   checkOptions(options, [...others, ...Object.keys(NUMBERS)]);
-  const { name, backgroundReload = false } = options;
+  const { name } = options;
   if (typeof name !== "string" || !/^[^:]+$/.test(name)) throw new TypeError("a cache needs a `name` without ':'");
-  if (typeof backgroundReload !== "boolean") throw new TypeError("backgroundReload must be true or false");
   const numbers = {} as Record<NumberOption, number>;
   for (const option of Object.keys(NUMBERS) as NumberOption[]) {
     numbers[option] = checkNumber(option, options[option] ?? NUMBERS[option].default);
@@ -96,7 +98,8 @@ export function parseSettings(options: CacheOptions & { [PATIENCE]?: number }): 
     prefix: `${encodeText(name)}:`,
     patienceMs: (options[PATIENCE] ?? PATIENT_TIMEOUTS) * numbers.timeoutMs,
     hungMs: numbers.leaseMs + PATIENT_TIMEOUTS * numbers.timeoutMs,
-    backgroundReload,
+    backgroundReload: checkBoolean("backgroundReload", options.backgroundReload),
+    nullIsNotFound: checkBoolean("nullIsNotFound", options.nullIsNotFound),
     compression: parseCompression("compression", options.compression),
     types: parseTypes(options.types ?? {}),
   };
@@ -116,6 +119,11 @@ export function checkNumber(option: NumberOption, value: unknown): number {
   const { min, max } = NUMBERS[option];
   if (typeof value !== "number") throw new TypeError(`${option} must be a number, not ${inspect(value)}`);
   if (!(min <= value && value <= max)) throw new RangeError(`${option} must be from ${min} to ${max}, not ${value}`);
+  return value;
+}
+
+export function checkBoolean(option: string, value: unknown = false): boolean {
+  if (typeof value !== "boolean") throw new TypeError(`${option} must be true or false`);
   return value;
 }
 
