@@ -5,19 +5,23 @@ import { throwErrors } from "./connection/resp.js";
 import { InDoubt } from "./errors.js";
 import { type Key, encodeKey, encodeTag } from "./keys.js";
 import { Levels, MISS } from "./levels.js";
-import { Lifetime, type SetOptions } from "./lifetime.js";
+import { Lifetime, PERIODS_MIN, type SetOptions } from "./lifetime.js";
 import { Call, type CallContext } from "./loading/call.js";
 import { Flights } from "./loading/flights.js";
+import { type Refresh, Refreshes, parseRefresh } from "./loading/refreshes.js";
 import { type LoadRequest, Source } from "./loading/source.js";
+import { Verifier } from "./loading/verifier.js";
 import { Log } from "./log.js";
 import { RunningWork } from "./running-work.js";
 import { abortable, keepAlive, now } from "./runtime.js";
 import { type CacheOptions, checkOptions, parseSettings } from "./settings.js";
 import type { Stats } from "./stats.js";
+import { Telemetry } from "./telemetry/telemetry.js";
 import { Updates } from "./updates.js";
 
 const SET_OPTIONS = ["ttlMs", "softTtlMs", "tags"];
 const LOAD_OPTIONS = [...SET_OPTIONS, "signal"];
+const REFRESHED_OPTIONS = ["ttlMs", "tags", "signal"];
 
 export interface LoadOptions extends SetOptions {
   /** Rejects this call, and no other. */
@@ -33,6 +37,7 @@ export interface LoaderContext {
 }
 
 type Awaitable<T> = T | PromiseLike<T>;
+type Loader = (context: LoaderContext) => unknown;
 
 /**
  * A two-level cache: an optional near cache in this process, and the cluster. Create it once; it connects at its first
@@ -44,12 +49,20 @@ export class Cache<Value = unknown> {
   readonly #updates: Updates;
   readonly #context: CallContext;
   readonly #defaultLifetime: Lifetime;
+  /** Created at its first use, so that other caches pay nothing for it. */
+  #refreshes?: Refreshes;
 
   constructor(options: CacheOptions) {
-    const levels = new Levels(parseSettings(options), new Log(options.name, options.onWarning));
+    const settings = parseSettings(options);
+    const telemetry = new Telemetry(options, { "scatterhoard.cache": options.name });
+    const log = new Log(options.name, options.onWarning);
+    const levels = new Levels(settings, log, options.metrics || options.spans ? telemetry : undefined);
+    const source = new Source(levels);
+    const running = new RunningWork();
+    const verifier = settings.verify > 0 ? new Verifier(levels, source, running) : undefined;
     this.#levels = levels;
     this.#updates = new Updates(levels);
-    this.#context = { levels, flights: new Flights(), source: new Source(levels), running: new RunningWork() };
+    this.#context = { levels, flights: new Flights(), source, running, verifier };
     this.#defaultLifetime = new Lifetime(levels.settings, {});
   }
 
@@ -75,13 +88,41 @@ export class Cache<Value = unknown> {
     loader: (context: LoaderContext) => Awaitable<Loaded>,
     options?: LoadOptions,
   ): Promise<unknown extends Value ? Loaded : Value | Loaded>;
-  async getOrLoad(key: Key, loader: (context: LoaderContext) => unknown, options?: LoadOptions): Promise<unknown> {
+  async getOrLoad(key: Key, loader: Loader, options?: LoadOptions): Promise<unknown> {
     const name = this.#nameOf(key);
     const lifetime = this.#checkLoad(loader, options);
-    const near = this.#levels.getNear(name);
-    if (near !== MISS) return near;
-    const loadOne: LoadRequest["loader"] = async (_, signal) => new Map([[name, await loader({ signal })]]);
-    return (await this.#load([name], { loader: loadOne, lifetime, signal: options?.signal })).get(name);
+    return this.#readOne(name, loader, lifetime, options?.signal);
+  }
+
+  /**
+   * Like `getOrLoad`, and then one of all processes reloads the key once per period, as long as it is read. The loader,
+   * the period and the options of the first call stay in use. A refresh runs outside the `AsyncLocalStorage` of the call.
+   * If it fails, it is logged and repeated. The value lives for at least two periods, unless the call sets `ttlMs`.
+   */
+  async getOrLoadRefreshed<Loaded extends Value | undefined>(
+    key: Key,
+    refresh: Refresh,
+    loader: (context: LoaderContext) => Awaitable<Loaded>,
+    options?: Omit<LoadOptions, "softTtlMs">,
+  ): Promise<unknown extends Value ? Loaded : Value | Loaded>;
+  async getOrLoadRefreshed(key: Key, refresh: Refresh, loader: Loader, options: LoadOptions = {}): Promise<unknown> {
+    const { settings } = this.#levels;
+    const name = this.#nameOf(key);
+    const times = parseRefresh(refresh);
+    checkOptions(options, REFRESHED_OPTIONS);
+    this.#checkLoad(loader, options);
+    const { ttlMs = Math.max(settings.ttlMs, PERIODS_MIN * times.everyMs), tags, signal } = options;
+    const lifetime = new Lifetime(settings, { ttlMs, tags }, times.everyMs);
+    const read = Promise.resolve(this.#readOne(name, loader, lifetime, signal));
+    this.#refreshes ??= new Refreshes(this.#context);
+    this.#refreshes.register(name, times, { loader: loaderOf(name, loader), lifetime, signal: undefined }, read);
+    return read;
+  }
+
+  /** Stops the refreshes of a key by this cache. A running one is still stored. */
+  stopRefreshing(key: Key): void {
+    const name = this.#nameOf(key);
+    this.#refreshes?.stop([name]);
   }
 
   /**
@@ -108,7 +149,7 @@ export class Cache<Value = unknown> {
       }
       return new Map(names.map((name) => [name, values.get(name)]));
     };
-    return this.#readMany(named, (names) => this.#load(names, { loader: loadMany, lifetime, signal: options?.signal }));
+    return this.#readMany(named, { loader: loadMany, lifetime, signal: options?.signal });
   }
 
   /** Returns a function that caches its results. The name must be unique within this cache. */
@@ -124,13 +165,13 @@ export class Cache<Value = unknown> {
   /** Reads without loading. Rejects with `NotDone` if the cluster is unavailable. */
   async get(key: Key): Promise<Value | undefined> {
     const name = this.#nameOf(key);
-    const near = this.#levels.getNear(name);
+    const near = this.#getNear(name);
     return (near === MISS ? (await this.#wait(this.#levels.getRemote([name]))).get(name) : near) as Value | undefined;
   }
 
   /** Like `get`. Keys without a value are left out. */
   async getMany<K extends Key>(keys: Iterable<K>): Promise<Map<K, Value>> {
-    return this.#readMany(this.#namesOf(keys), (names) => this.#wait(this.#levels.getRemote(names)));
+    return this.#readMany(this.#namesOf(keys));
   }
 
   /** Like `get`, but returns true if there is a value. A cached "not found" is none. */
@@ -194,10 +235,13 @@ export class Cache<Value = unknown> {
   /**
    * Waits for running calls and loads, and closes the connection unless other caches use it. Rejects with `InDoubt` if
    * invalidations are still pending after another attempt; their retries continue. A later call connects again.
+   * Periodic refreshes end.
    */
   async close(): Promise<void> {
     const { settings, invalidations, client, near } = this.#levels;
+    this.#refreshes?.stop();
     await keepAlive(this.#context.running.waitUntilIdle(now() + settings.hungMs));
+    this.#context.verifier?.stop();
     await keepAlive(invalidations.flush());
     near?.clear();
     client.close();
@@ -235,11 +279,40 @@ export class Cache<Value = unknown> {
     return this.#wait(new Call(this.#context, request, names).run(), request.signal);
   }
 
+  #getNear(name: string): unknown {
+    this.#refreshes?.touch(name);
+    return this.#levels.getNear(name);
+  }
+
+  #verifyNear(names: string[], loader: LoadRequest["loader"]): void {
+    const { near } = this.#levels;
+    if (near) this.#context.verifier?.sample(near.freshOf(names), loader);
+  }
+
+  /** Returns a near hit, or else a promise. */
+  #readOne(name: string, loader: Loader, lifetime: Lifetime, signal: AbortSignal | undefined): unknown {
+    const near = this.#getNear(name);
+    if (near === MISS) return this.#loadOne(name, { loader: loaderOf(name, loader), lifetime, signal });
+    if (this.#context.verifier) this.#verifyNear([name], loaderOf(name, loader));
+    return near;
+  }
+
+  async #loadOne(name: string, request: LoadRequest): Promise<unknown> {
+    return (await this.#load([name], request)).get(name);
+  }
+
   /** Returns the values in the order of the keys. */
-  async #readMany<K>(named: [string, K][], readMissing: (names: string[]) => Promise<Map<string, unknown>>) {
-    const values = new Map(named.map(([name]) => [name, this.#levels.getNear(name)]));
+  async #readMany<K>(named: [string, K][], request?: LoadRequest) {
+    const values = new Map(named.map(([name]) => [name, this.#getNear(name)]));
     const missing = [...values.keys()].filter((name) => values.get(name) === MISS);
-    if (missing.length > 0) for (const [name, value] of await readMissing(missing)) values.set(name, value);
+    if (request && this.#context.verifier) {
+      const hits = [...values.keys()].filter((name) => values.get(name) !== MISS);
+      this.#verifyNear(hits, request.loader);
+    }
+    if (missing.length > 0) {
+      const read = request ? this.#load(missing, request) : this.#wait(this.#levels.getRemote(missing));
+      for (const [name, value] of await read) values.set(name, value);
+    }
     const found = named.filter(([name]) => values.get(name) !== undefined);
     return new Map(found.map(([name, key]) => [key, values.get(name) as Value]));
   }
@@ -248,4 +321,8 @@ export class Cache<Value = unknown> {
     this.#context.running.add(work);
     return keepAlive(abortable(work, signal));
   }
+}
+
+function loaderOf(name: string, loader: Loader): LoadRequest["loader"] {
+  return async (_, signal) => new Map([[name, await loader({ signal })]]);
 }

@@ -122,7 +122,11 @@ interface CallKey {
   packed?: Packed;
 }
 
-function keyOf(name: string, parts: unknown[], { types, sortKeys }: { types: CustomTypes; sortKeys: boolean }): CallKey {
+function keyOf(
+  name: string,
+  parts: unknown[],
+  { types, sortKeys }: { types: CustomTypes; sortKeys: boolean },
+): CallKey {
   const literals = parts.map(literalOf);
   if (!literals.includes(undefined)) {
     const text = literals.join();

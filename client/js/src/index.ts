@@ -4,6 +4,7 @@ export * from "./errors.js";
 export type { Key } from "./keys.js";
 export { KeyvScatterhoard, type KeyvScatterhoardOptions } from "./keyv.js";
 export type { SetOptions } from "./lifetime.js";
+export type { Refresh } from "./loading/refreshes.js";
 export type { CacheOptions } from "./settings.js";
 export type { Stats } from "./stats.js";
 export type { Compression } from "./values/compression.js";

@@ -52,11 +52,12 @@ export class Invalidations {
   }
 
   /** Returns a reply or an error for each target. */
-  async send(scope: Scope, targets: readonly string[], { ignoresBreaker = false } = {}): Promise<Reply[]> {
+  async send(scope: Scope, targets: readonly string[], { isRetry = false } = {}): Promise<Reply[]> {
     const confirm = this.beginAttempt(scope);
     const commands = targets.map((it): Command => (scope === "KEY" ? ["DEL", it] : ["HOARD.INVALIDATE", scope, it]));
     this.dropNear(scope, targets);
-    const replies = await this.client.send(commands, { timeoutMs: this.settings.patienceMs, ignoresBreaker });
+    const options = { timeoutMs: this.settings.patienceMs, ignoresBreaker: isRetry, isUntraced: isRetry };
+    const replies = await this.client.send(commands, options);
     this.dropNear(scope, targets);
     for (const [index, target] of targets.entries()) {
       const reply = replies[index];
@@ -85,7 +86,7 @@ export class Invalidations {
       countBefore = this.pendingCount;
       const attempts = SCOPES.filter((scope) => this.pending[scope].size > 0).map((scope) => {
         const oldest = [...this.pending[scope].keys()].slice(0, BATCH_COMMANDS_MAX);
-        return this.send(scope, oldest, { ignoresBreaker: true });
+        return this.send(scope, oldest, { isRetry: true });
       });
       await Promise.all(attempts);
     }

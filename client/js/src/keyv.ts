@@ -12,7 +12,15 @@ type ByRelease = any;
 
 export type KeyvScatterhoardOptions = Omit<
   CacheOptions,
-  "softTtlMs" | "backgroundReload" | "notFoundTtlMs" | "nullIsNotFound" | "jitter" | "leaseMs" | "degradedLoadsMax"
+  | "softTtlMs"
+  | "backgroundReload"
+  | "notFoundTtlMs"
+  | "nullIsNotFound"
+  | "jitter"
+  | "leaseMs"
+  | "degradedLoadsMax"
+  | "refreshesMax"
+  | `verify${string}`
 >;
 
 export class KeyvScatterhoard extends EventEmitter {

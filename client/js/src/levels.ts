@@ -1,6 +1,6 @@
 /** The two levels of a cache, read by name: the near cache, and the cluster. */
 import { databaseOf } from "./connection/address.js";
-import { Client } from "./connection/client.js";
+import { Client, type SendOptions } from "./connection/client.js";
 import { Link, type Transport } from "./connection/link.js";
 import { MemoryStore } from "./connection/memory.js";
 import { type Command, type Reply, textOf } from "./connection/resp.js";
@@ -13,7 +13,8 @@ import { NearCache } from "./near/near-cache.js";
 import type { Tracking } from "./near/tracking.js";
 import { now } from "./runtime.js";
 import type { Settings } from "./settings.js";
-import { Counters } from "./stats.js";
+import { Counters, observeCache } from "./stats.js";
+import type { Telemetry } from "./telemetry/telemetry.js";
 import { decode, isMarker } from "./values/format.js";
 import { type Template, copyOf } from "./values/template.js";
 
@@ -29,8 +30,16 @@ export interface Grant {
   current?: Buffer;
 }
 
+interface Times {
+  /** The time for which the near cache may serve the entry. */
+  usableMs: number;
+  livesMs: number;
+  /** The soft deadline has passed. */
+  isStale: boolean;
+}
+
 export type Lookup =
-  | { kind: "hit"; template: Template; usableMs: number; grant?: Grant }
+  | ({ kind: "hit"; template: Template; grant?: Grant } & Times)
   | { kind: "miss" | "unreadable"; grant?: Grant }
   /** Another caller has the lease. */
   | { kind: "leased"; leftMs: number; grant?: undefined }
@@ -48,13 +57,15 @@ export class Levels {
   constructor(
     readonly settings: Settings,
     readonly log: Log,
+    readonly telemetry?: Telemetry,
   ) {
     const transport = transportOf(settings);
-    this.client = new Client(transport, log);
+    this.client = new Client(transport, log, telemetry);
     this.tracking = transport.tracking;
     this.near =
       this.tracking && new NearCache(this.tracking, settings.nearBytes, settings.maxStalenessMs, settings.prefix);
     this.invalidations = new Invalidations(settings, this.client, this.tracking, log);
+    if (telemetry?.meter) observeCache(telemetry.meter, this, settings.name, this.counters, this.near);
   }
 
   /** Returns a copy of the value, or `MISS`. */
@@ -79,7 +90,7 @@ export class Levels {
   /** Returns a value or `undefined` for each name, from the cluster. Throws the first error. */
   async getRemote(names: readonly string[]): Promise<Map<string, unknown>> {
     const values = new Map<string, unknown>();
-    for (const [name, lookup] of await this.read(names, [], this.settings.patienceMs)) {
+    for (const [name, lookup] of await this.read(names, [], { timeoutMs: this.settings.patienceMs })) {
       if (lookup.kind === "bypassed" && lookup.error) {
         throw lookup.error instanceof InDoubt ? new NotDone(lookup.error.message) : lookup.error;
       }
@@ -92,16 +103,22 @@ export class Levels {
   }
 
   /** Reads distinct names, and asks for load leases. The caller must use or release each grant. */
-  acquire(names: readonly string[]): Promise<Map<string, Lookup>> {
-    return this.read(names, ["LEASE", Math.ceil(this.settings.leaseMs), "STALE"], this.settings.timeoutMs);
+  acquire(names: readonly string[], { isUntraced = false } = {}): Promise<Map<string, Lookup>> {
+    const { leaseMs, timeoutMs } = this.settings;
+    return this.read(names, ["LEASE", Math.ceil(leaseMs), "STALE"], { timeoutMs, isUntraced });
   }
 
-  /** Sends commands that may be repeated, and that may fail. */
+  /** Reads from the cluster, without counts or a span. */
+  peek(names: readonly string[]): Promise<Map<string, Lookup>> {
+    return this.read(names, [], { timeoutMs: this.settings.timeoutMs, isUntraced: true });
+  }
+
+  /** Sends commands that may be repeated, and that may fail. They have no span. */
   attempt(commands: readonly Command[]): Promise<Reply[]> {
-    return this.client.send(commands, { timeoutMs: this.settings.timeoutMs });
+    return this.client.send(commands, { timeoutMs: this.settings.timeoutMs, isUntraced: true });
   }
 
-  private async read(names: readonly string[], options: Command, timeoutMs: number): Promise<Map<string, Lookup>> {
+  private async read(names: readonly string[], options: Command, { timeoutMs, isUntraced }: SendOptions) {
     const lookups = new Map<string, Lookup>();
     const commands: Command[] = [];
     for (const name of names) {
@@ -112,6 +129,7 @@ export class Levels {
     this.near?.probeIfDue(now());
     const replies = await this.client.send(commands, {
       timeoutMs,
+      isUntraced,
       onReply: (command, reply, sentAt) => lookups.set(nameOf(command), this.accept(nameOf(command), reply, sentAt)),
       onLateReply: (command, reply) => {
         const { grant } = this.parse(reply);
@@ -128,23 +146,27 @@ export class Levels {
     const lookup = this.parse(reply);
     if (lookup.kind === "hit") this.unstorable.forget(name);
     if (lookup.kind !== "hit" || this.invalidations.hides(name)) this.near?.remove(name);
-    else this.near?.put(name, lookup.template, sentAt + lookup.usableMs);
+    else this.near?.put(name, lookup, sentAt + lookup.usableMs);
     return lookup;
   }
 
   /** `docs/use/extensions.md`, "Single-flight loading", has the replies. */
   private parse(reply: Reply): Lookup {
     if (!Array.isArray(reply)) return { kind: "bypassed" };
-    switch (textOf(reply[0])) {
-      case "value":
-        return this.parseValue(reply[1] as Buffer, Math.min(durationOf(reply[2]), durationOf(reply[3])));
+    const kind = textOf(reply[0]);
+    const livesMs = durationOf(reply[kind === "negative" ? 1 : 3]);
+    switch (kind) {
+      case "value": {
+        const usableMs = Math.min(durationOf(reply[2]), livesMs);
+        return this.parseValue(reply[1] as Buffer, { usableMs, livesMs, isStale: false });
+      }
       case "stale": {
         const current = reply[1] as Buffer;
         const grant = reply[2] === null ? undefined : { token: textOf(reply[2]), current };
-        return this.parseValue(current, Math.min(STALE_MS, durationOf(reply[3])), grant);
+        return this.parseValue(current, { usableMs: Math.min(STALE_MS, livesMs), livesMs, isStale: true }, grant);
       }
       case "negative":
-        return { kind: "hit", template: undefined, usableMs: durationOf(reply[1]) };
+        return { kind: "hit", template: undefined, usableMs: livesMs, livesMs, isStale: false };
       case "load":
         return { kind: "miss", grant: { token: textOf(reply[1]) } };
       case "wait":
@@ -154,10 +176,10 @@ export class Levels {
     }
   }
 
-  private parseValue(stored: Buffer, usableMs: number, grant?: Grant): Lookup {
+  private parseValue(stored: Buffer, { usableMs, livesMs, isStale }: Times, grant?: Grant): Lookup {
     if (isMarker(stored)) return { kind: "miss", grant };
     try {
-      return { kind: "hit", template: decode(stored, this.settings.types), usableMs, grant };
+      return { kind: "hit", template: decode(stored, this.settings.types), usableMs, livesMs, isStale, grant };
     } catch (error) {
       this.warnOfUnreadable(error);
       return { kind: "unreadable", grant };

@@ -9,6 +9,8 @@ import { encode, stamped } from "./values/format.js";
 const TAGS_COUNT_MAX = 32;
 /** About 3,000 years. Longer times mean "never": the server would refuse some. */
 const DURATION_MS_MAX = 1e14;
+/** A refreshed value lives for this many periods, unless its call sets a shorter time. */
+export const PERIODS_MIN = 2;
 const NULL = encode(null, new Map());
 
 export interface SetOptions {
@@ -31,6 +33,8 @@ export class Lifetime {
   constructor(
     private readonly settings: Settings,
     { ttlMs = settings.ttlMs, softTtlMs = settings.softTtlMs, tags = [] }: SetOptions,
+    /** The period of a refresh. It replaces the soft deadline, and has no jitter. */
+    readonly periodMs?: number,
   ) {
     if (!Array.isArray(tags)) throw new TypeError("tags must be an array of strings");
     if (tags.length > TAGS_COUNT_MAX) throw new RangeError(`a value has at most ${TAGS_COUNT_MAX} tags`);
@@ -46,9 +50,13 @@ export class Lifetime {
     if (ttlMs === 0) return undefined;
     // One factor for both deadlines keeps their ratio. Next.js aborts a prerender that uses random numbers.
     const factor = 1 - this.settings.jitter * detached(Math.random);
-    if (!stored) return ["", "NEGATIVE", ...this.options(ttlMs * factor, Infinity)];
-    if (this.softTtlMs >= ttlMs) return [stored, ...this.options(ttlMs * factor, Infinity)];
-    return [stamped(stored, this.tags), ...this.options(ttlMs * factor, this.softTtlMs * factor)];
+    const { periodMs } = this;
+    const hardMs = Math.max(ttlMs * factor, Math.min(ttlMs, PERIODS_MIN * (periodMs ?? 0)));
+    // It has no stale state, so it expires when the refresh is due.
+    if (!stored) return ["", "NEGATIVE", ...this.options(Math.min(hardMs, periodMs ?? Infinity), Infinity)];
+    const softMs = periodMs ?? this.softTtlMs * factor;
+    if (softMs >= hardMs) return [stored, ...this.options(hardMs, Infinity)];
+    return [stamped(stored, this.tags), ...this.options(hardMs, softMs)];
   }
 
   /** Returns the options for an entry with these times, and the tags. */

@@ -3,10 +3,11 @@ import { inspect } from "node:util";
 import zlib from "node:zlib";
 import { type Address, parseAddresses } from "./connection/address.js";
 import { encodeText } from "./keys.js";
+import { TELEMETRY_OPTIONS, type TelemetryOptions } from "./telemetry/telemetry.js";
 import type { Compression } from "./values/compression.js";
 import type { CustomType, CustomTypes } from "./values/types.js";
 
-export interface CacheOptions {
+export interface CacheOptions extends TelemetryOptions {
   /** The any-key ports of one or more nodes, as in `redis://host:6379/1`, or `memory://`. */
   urls: string | readonly string[];
   /** The prefix of all keys, without `:`. */
@@ -37,6 +38,14 @@ export interface CacheOptions {
   pendingInvalidationsMax?: number;
   /** Memory of unfinished writes, from which `set` rejects with `NotDone`. Default: 256 MiB. */
   pendingWriteBytesMax?: number;
+  /** Number of periodic refreshes that may run at once. Default: 4. */
+  refreshesMax?: number;
+  /** Share of the hits that also run their loader, and compare. Only for loaders without side effects. Default: 0. */
+  verify?: number;
+  /** A difference is a mismatch if its entry is still cached after this time. Default: 5,000. */
+  verifyDelayMs?: number;
+  /** Number of verifications that may load at once. Further samples are skipped. Default: 2. */
+  verifyConcurrency?: number;
   /**
    * Compression of values from 2 KiB. `"none"` leaves it to the nodes, whose dictionary needs plain values. A cache
    * reads values with any compression. Default: `"zstd"`.
@@ -61,6 +70,10 @@ const NUMBERS = {
   degradedLoadsMax: { default: 16, min: 1, max: Infinity },
   pendingInvalidationsMax: { default: 1 << 16, min: 0, max: Infinity },
   pendingWriteBytesMax: { default: 256 << 20, min: 1, max: Infinity },
+  refreshesMax: { default: 4, min: 1, max: Infinity },
+  verify: { default: 0, min: 0, max: 1 },
+  verifyDelayMs: { default: 5000, min: 0, max: Number.MAX_SAFE_INTEGER },
+  verifyConcurrency: { default: 2, min: 1, max: Infinity },
 };
 type NumberOption = keyof typeof NUMBERS;
 
@@ -72,6 +85,7 @@ export const PATIENCE = Symbol("patience");
 
 export interface Settings extends Record<NumberOption, number> {
   addresses: Address[];
+  name: string;
   prefix: string;
   patienceMs: number;
   /** A loader that has run for this long counts as hung. */
@@ -85,7 +99,7 @@ export interface Settings extends Record<NumberOption, number> {
 export function parseSettings(options: CacheOptions & { [PATIENCE]?: number }): Settings {
   if (!("zstdCompressSync" in zlib)) throw new Error("scatterhoard needs Node.js 22.15 or later, for zstd");
   const others = ["urls", "name", "backgroundReload", "nullIsNotFound", "compression", "types", "onWarning"];
-  checkOptions(options, [...others, ...Object.keys(NUMBERS)]);
+  checkOptions(options, [...others, ...TELEMETRY_OPTIONS, ...Object.keys(NUMBERS)]);
   const { name } = options;
   if (typeof name !== "string" || !/^[^:]+$/.test(name)) throw new TypeError("a cache needs a `name` without ':'");
   const numbers = {} as Record<NumberOption, number>;
@@ -95,6 +109,7 @@ export function parseSettings(options: CacheOptions & { [PATIENCE]?: number }): 
   return {
     ...numbers,
     addresses: parseAddresses(options.urls),
+    name,
     prefix: `${encodeText(name)}:`,
     patienceMs: (options[PATIENCE] ?? PATIENT_TIMEOUTS) * numbers.timeoutMs,
     hungMs: numbers.leaseMs + PATIENT_TIMEOUTS * numbers.timeoutMs,
@@ -116,7 +131,10 @@ export function checkOptions(options: unknown, known: readonly string[]): void {
 }
 
 export function checkNumber(option: NumberOption, value: unknown): number {
-  const { min, max } = NUMBERS[option];
+  return checkRange(option, value, NUMBERS[option]);
+}
+
+export function checkRange(option: string, value: unknown, { min, max }: { min: number; max: number }): number {
   if (typeof value !== "number") throw new TypeError(`${option} must be a number, not ${inspect(value)}`);
   if (!(min <= value && value <= max)) throw new RangeError(`${option} must be from ${min} to ${max}, not ${value}`);
   return value;

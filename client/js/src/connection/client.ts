@@ -2,6 +2,7 @@
 import { CacheError, InDoubt, NotDone, Refused, Unavailable, WrongServer } from "../errors.js";
 import type { Log } from "../log.js";
 import { now, sleep } from "../runtime.js";
+import type { Telemetry } from "../telemetry/telemetry.js";
 import type { Request } from "./connection.js";
 import type { Transport } from "./link.js";
 import type { Command, Reply } from "./resp.js";
@@ -20,6 +21,8 @@ export interface SendOptions extends Pick<Request, "onReply" | "onLateReply"> {
   /** A command that may have been executed is not sent again. */
   isAtMostOnce?: boolean;
   ignoresBreaker?: boolean;
+  /** No span, because the request is a repetition or belongs to no call. */
+  isUntraced?: boolean;
 }
 
 export function* retryPauses(): Generator<number> {
@@ -34,10 +37,18 @@ export class Client {
   constructor(
     private readonly transport: Transport,
     private readonly log: Log,
+    private readonly telemetry?: Telemetry,
   ) {}
 
   /** Returns a reply or an error for each command. */
-  async send(commands: readonly Command[], options: SendOptions): Promise<Reply[]> {
+  send(commands: readonly Command[], options: SendOptions): Promise<Reply[]> {
+    const [first] = commands;
+    if (!first || !this.telemetry || options.isUntraced) return this.sendUntraced(commands, options);
+    const names = first[0] === "HOARD.INVALIDATE" ? [] : [...new Set(commands.map((command) => command[1] as string))];
+    return this.telemetry.request(first[0] as string, names, () => this.sendUntraced(commands, options));
+  }
+
+  private async sendUntraced(commands: readonly Command[], options: SendOptions): Promise<Reply[]> {
     if (commands.length === 0) return [];
     if (commands.length > BATCH_COMMANDS_MAX) return this.sendInBatches(commands, options);
     if (!options.ignoresBreaker && !this.passesBreaker()) {
@@ -65,7 +76,7 @@ export class Client {
   private async sendInBatches(commands: readonly Command[], options: SendOptions): Promise<Reply[]> {
     const replies = [];
     for (let start = 0; start < commands.length; start += BATCH_COMMANDS_MAX) {
-      replies.push(...(await this.send(commands.slice(start, start + BATCH_COMMANDS_MAX), options)));
+      replies.push(...(await this.sendUntraced(commands.slice(start, start + BATCH_COMMANDS_MAX), options)));
     }
     return replies;
   }

@@ -13,10 +13,12 @@ import type { Stored } from "../lifetime.js";
 import type { RunningWork } from "../running-work.js";
 import { now, sleep } from "../runtime.js";
 import { decode } from "../values/format.js";
+import type { Template } from "../values/template.js";
 import { Waiter } from "./deadlock.js";
 import { Flight, type Flights, type Outcome } from "./flights.js";
 import { Leases } from "./leases.js";
 import type { LoadRequest, Source } from "./source.js";
+import type { Verifier } from "./verifier.js";
 
 /** Pauses between lookups while another process loads. `HOARD.WAIT` would block the shared connection. */
 const POLL_MS_MIN = 5;
@@ -32,10 +34,12 @@ export interface CallContext {
   flights: Flights;
   source: Source;
   running: RunningWork;
+  verifier: Verifier | undefined;
 }
 
 export class Call {
   private readonly values = new Map<string, unknown>();
+  private freshHits?: Map<string, Template>;
   /** The flights that this call must end. */
   private readonly owned = new Map<string, Flight>();
   private readonly startedAt = now();
@@ -73,6 +77,8 @@ export class Call {
       if (followed.size === 0) continue;
       if (!this.isNested || (await this.waiter.waitFor(followed))) await this.follow(followed, new Set(names));
     }
+    if (this.freshHits && !this.request.signal?.aborted)
+      this.context.verifier?.sample(this.freshHits, this.request.loader);
     return this.values;
   }
 
@@ -128,11 +134,12 @@ export class Call {
   }
 
   /** Returns false if this caller may not use the value, or cannot decode it. */
-  private accept(name: string, { kind, template, readAt }: Outcome & { kind: "hit" | "loaded" }): boolean {
-    const { levels } = this.context;
+  private accept(name: string, { kind, template, readAt, isStale }: Outcome & { kind: "hit" | "loaded" }): boolean {
+    const { levels, verifier } = this.context;
     const value = this.arrivedAt < readAt ? levels.copy(template) : MISS;
     if (value === MISS) return false;
     this.values.set(name, value);
+    if (verifier && kind === "hit" && !isStale) (this.freshHits ??= new Map()).set(name, template);
     if (kind === "hit") levels.counters.clusterHits++;
     else levels.counters.misses++;
     return true;
@@ -146,7 +153,7 @@ export class Call {
         this.request.signal?.throwIfAborted();
         const readAt = flights.tick();
         const leaseEndsAt = now() + levels.settings.leaseMs;
-        const lookups = await levels.acquire([...this.owned.keys()]);
+        const lookups = await levels.acquire([...this.owned.keys()], { isUntraced: pauseMs > 0 });
         this.takeHits(lookups, readAt);
         if (lookups.size === 0) break;
         for (const name of this.owned.keys()) this.waiter.own(name);
@@ -163,7 +170,7 @@ export class Call {
   private takeHits(lookups: Map<string, Lookup>, readAt: number): void {
     for (const [name, lookup] of lookups) {
       if (lookup.kind !== "hit") continue;
-      const outcome = { kind: lookup.kind, template: lookup.template, readAt };
+      const outcome = { kind: lookup.kind, template: lookup.template, readAt, isStale: lookup.isStale };
       if (this.accept(name, outcome)) {
         this.endFlight(name, outcome);
         if (!lookup.grant) lookups.delete(name);
@@ -199,7 +206,8 @@ export class Call {
     const deletions = await levels.attempt(unreadable.map((name) => ["DEL", name]));
     const degraded = unleased.concat(unreadable.filter((_, index) => deletions[index] instanceof CacheError));
     try {
-      if (missing.size + degraded.length + unawaited.length > 0) await this.load(leasesOf(missing), degraded, unawaited);
+      if (missing.size + degraded.length + unawaited.length > 0)
+        await this.load(leasesOf(missing), degraded, unawaited);
     } catch (error) {
       await leasesOf(stale).release();
       throw error;
@@ -222,7 +230,9 @@ export class Call {
     levels.counters.misses += names.length;
     const values = await (isDegraded ? source.withPermit(run) : run()).catch(async (error: unknown) => {
       const released = leases.release();
-      const failure: Outcome = mayBeAbort(error) ? { kind: "interrupted" } : { kind: "failed", error, names, readAt: loadedAt };
+      const failure: Outcome = mayBeAbort(error)
+        ? { kind: "interrupted" }
+        : { kind: "failed", error, names, readAt: loadedAt };
       if (!this.request.signal?.aborted) for (const name of names) this.endFlight(name, failure);
       // The error may end the process.
       await released;
@@ -258,7 +268,7 @@ export class Call {
   /** Replaces values after their soft deadline. Their flights have ended with the old values, so no follower waits. */
   private async reload(leases: Leases): Promise<void> {
     const { levels, source, running } = this.context;
-    if (!levels.settings.backgroundReload) {
+    if (!levels.settings.backgroundReload && this.request.lifetime.periodMs === undefined) {
       for (const [name, value] of await source.reload(this.request, leases, this.waiter)) this.values.set(name, value);
     } else {
       running.add(source.reloadInBackground(this.request, leases));

@@ -7,7 +7,7 @@ import type { Template } from "../values/template.js";
 
 export type Outcome =
   /** Only callers that arrived before the tick `readAt` may use it. Others may know of a later write. */
-  | { kind: "hit" | "loaded"; template: Template; readAt: number }
+  | { kind: "hit" | "loaded"; template: Template; readAt: number; isStale?: boolean }
   /** The same, and only callers that have asked for all names of the loader: any of them may be the cause. */
   | { kind: "failed"; error: unknown; names: string[]; readAt: number }
   /** The result cannot be copied, so each follower loads its own. */

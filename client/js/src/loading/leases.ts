@@ -7,7 +7,7 @@
  * token. For a reload, the witness is the old value. For a miss, it is a *marker*, an entry without a value that is
  * stored shortly before the lease ends. Its soft deadline is that end, so the next caller gets a lease as usual.
  */
-import type { Command } from "../connection/resp.js";
+import type { Command, Reply } from "../connection/resp.js";
 import { Refused, Unavailable } from "../errors.js";
 import type { Grant, Levels } from "../levels.js";
 import type { Lifetime, Stored } from "../lifetime.js";
@@ -41,7 +41,7 @@ export class Leases {
     this.leases = Array.from(grants, ([name, { token, current }]) => {
       return { name, token, current, witness: current && hasStamp(current, lifetime.tags) ? current : undefined };
     });
-    if (this.leases.every(isReload)) return;
+    if (this.haveOldValues) return;
     const marginMs = Math.min(levels.settings.leaseMs / 3, MARGIN_MS_MAX);
     this.schedule(endsAt - marginMs - now(), () => this.mark());
   }
@@ -50,14 +50,23 @@ export class Leases {
     return this.leases.map((lease) => lease.name);
   }
 
+  get haveOldValues(): boolean {
+    return this.leases.every(isReload);
+  }
+
   /** Stores the results, and ends all leases. Returns the names of the results that were accepted. */
   async fill(results: Map<string, Stored>): Promise<Set<string>> {
     await this.stopMarking();
     const filled = new Set<string>();
-    const fills = this.leases.map(async (lease) => {
-      if (await this.fillOne(lease, results.get(lease.name))) filled.add(lease.name);
-    });
-    await Promise.all(fills);
+    const fill = async (lease: Lease) => {
+      const reply = await this.fillOne(lease, results.get(lease.name));
+      if (reply === 1) filled.add(lease.name);
+      return reply;
+    };
+    const fillAll = () => Promise.all(this.leases.map(fill));
+    const { telemetry } = this.levels;
+    const sent = this.names.filter((name) => results.has(name));
+    await (telemetry && sent.length > 0 ? telemetry.request("HOARD.FILL", sent, fillAll) : fillAll());
     // A fill ends the tracking of its key, so only the next read adds the value to the near cache.
     this.levels.tracking?.remove(this.names);
     return filled;
@@ -69,7 +78,8 @@ export class Leases {
     await this.levels.attempt(this.leases.flatMap(releaseCommands));
   }
 
-  private async fillOne(lease: Lease, stored: Stored | undefined): Promise<boolean> {
+  /** Returns 1 if the result was accepted, and otherwise the reply or the error. */
+  private async fillOne(lease: Lease, stored: Stored | undefined): Promise<Reply | undefined> {
     const { levels } = this;
     // The cluster would accept a fill that a pending invalidation should have voided.
     const isStorable = stored !== undefined && !levels.invalidations.hides(lease.name);
@@ -77,14 +87,14 @@ export class Leases {
     const [reply] = entry ? await levels.attempt([["HOARD.FILL", lease.name, lease.token, ...entry]]) : [];
     if (reply instanceof Refused || (isStorable && !entry)) levels.unstorable.add(lease.name, "rejected");
     else if (entry) levels.unstorable.forget(lease.name);
-    if (reply === 1 || (entry && reply === 0 && (await this.fillLate(lease, entry)))) return true;
+    if (reply === 1 || (entry && reply === 0 && (await this.fillLate(lease, entry)))) return 1;
     const commands = releaseCommands(lease);
     // The old value is known to be outdated, and nothing will replace it.
     if (isReload(lease) && (!entry || reply instanceof Refused)) commands.push(["DEL", lease.name]);
     const released = levels.attempt(commands);
     // The process may exit after this call. But during an outage, the caller has waited long enough.
     if (!(reply instanceof Unavailable)) await released;
-    return false;
+    return reply;
   }
 
   private async fillLate(lease: Lease, entry: Command): Promise<boolean> {
@@ -124,7 +134,8 @@ export class Leases {
   /** Uses a new lease: a plain write would void the lease of another caller, who renews the marker instead. */
   private async renew(): Promise<void> {
     const misses = this.leases.filter((lease) => !isReload(lease));
-    const lookups = await this.levels.acquire(misses.map((lease) => lease.name));
+    const names = misses.map((lease) => lease.name);
+    const lookups = await this.levels.acquire(names, { isUntraced: true });
     const commands: Command[] = [];
     for (const { name, witness } of misses) {
       const grant = lookups.get(name)?.grant;

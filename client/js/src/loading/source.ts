@@ -4,7 +4,8 @@ import { Overloaded } from "../errors.js";
 import { type Levels, STALE_MS } from "../levels.js";
 import type { Lifetime, Stored } from "../lifetime.js";
 import { messageOf } from "../log.js";
-import { abortable, startTimer } from "../runtime.js";
+import { abortable, now, startTimer } from "../runtime.js";
+import { recordLoad } from "../stats.js";
 import { encode } from "../values/format.js";
 import type { Waiter } from "./deadlock.js";
 import type { Leases } from "./leases.js";
@@ -42,7 +43,9 @@ export class Source {
 
   /** Returns true if a loader of this name has led to the current code. */
   isRecursive(name: string): boolean {
-    const { length } = outerLoads().filter((load) => load.names.has(name) && sharesDatabase(load.databases, this.databases));
+    const { length } = outerLoads().filter(
+      (load) => load.names.has(name) && sharesDatabase(load.databases, this.databases),
+    );
     if (length > RECURSIONS_MAX) throw new RangeError("a loader keeps asking for its own key");
     return length > 0;
   }
@@ -50,13 +53,16 @@ export class Source {
   /** A load whose result will be stored outlives its caller. Otherwise short timeouts would keep the cache empty. */
   async load(request: LoadRequest, names: string[], mode: LoadMode = {}) {
     const { isDegraded, isStored } = mode;
-    const { counters, settings, log } = this.levels;
+    const { counters, settings, log, telemetry } = this.levels;
     const { signal } = request;
     signal?.throwIfAborted();
     counters.loads++;
     if (isDegraded) counters.degradedLoads++;
+    const startedAt = now();
     const controller = new AbortController();
-    const loading = this.run(names, mode, () => request.loader(names, signal && !isStored ? signal : controller.signal));
+    const loading = this.run(names, mode, () =>
+      request.loader(names, signal && !isStored ? signal : controller.signal),
+    );
     const abort = () => {
       if (!signal?.aborted) return;
       log.warnOnce("a loader without a caller was aborted; if it is only slow, raise `leaseMs`");
@@ -72,13 +78,14 @@ export class Source {
       throw error;
     } finally {
       timer?.close();
+      if (telemetry?.meter) recordLoad(telemetry.meter, settings.name, now() - startedAt);
     }
   }
 
   /** Runs a loader without counting it. */
   run<T>(names: string[], { isDegraded = false, caller }: LoadMode, loader: () => Promise<T>): Promise<T> {
     const load = { databases: this.databases, names: new Set(names), isDegraded, caller, calls: new Set<Waiter>() };
-    return runAsLoad(load, loader);
+    return runAsLoad(load, () => this.levels.telemetry?.load(names, loader) ?? loader());
   }
 
   /** Stores and returns new values. Returns none if the loader fails. */
@@ -89,9 +96,10 @@ export class Source {
       return new Map(leases.names.map((name) => [name, values.get(name)]));
     } catch (error) {
       const isAborted = request.signal?.aborted;
-      if (!isAborted) this.levels.log.warnOnce(`a reload failed, so the old value is served: ${messageOf(error)}`);
+      const effect = leases.haveOldValues ? "the old value is served" : "the key stays missing";
+      if (!isAborted) this.levels.log.warnOnce(`a reload failed, so ${effect}: ${messageOf(error)}`);
       // Meanwhile the leases keep all processes from calling a failing source again.
-      startTimer(isAborted ? 0 : STALE_MS, () => void leases.release());
+      startTimer(isAborted || !leases.haveOldValues ? 0 : STALE_MS, () => void leases.release());
       return new Map();
     }
   }

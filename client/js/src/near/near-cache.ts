@@ -13,6 +13,7 @@ const EVICTED_SHARE = 1 / 64;
 
 interface Entry {
   template: Template;
+  isStale: boolean;
   proof: Proof;
   expiresAt: number;
   bytes: number;
@@ -50,18 +51,24 @@ export class NearCache {
     return entry;
   }
 
+  /** Returns the templates of hits, except those after their soft deadline. */
+  freshOf(names: readonly string[]): Map<string, Template> {
+    const fresh = names.filter((name) => this.entries.get(name)?.isStale === false);
+    return new Map(fresh.map((name) => [name, this.entries.get(name)!.template]));
+  }
+
   probeIfDue(time: number): void {
     this.tracking.probeUnlessSince(time - this.maxStalenessMs / PROBES_PER_BOUND);
   }
 
   /** Must be called while the reply is processed, before any later push. */
-  put(name: string, template: Template, expiresAt: number): void {
+  put(name: string, { template, isStale }: Pick<Entry, "template" | "isStale">, expiresAt: number): void {
     this.remove(name);
     const proof = this.tracking.proofOf(name);
     const bytes = ENTRY_BYTES + name.length + memoryOf(template);
     if (!proof || bytes > this.bytesMax) return;
     if (this.bytes + bytes > this.bytesMax) this.evictTo(this.bytesMax * (1 - EVICTED_SHARE) - bytes);
-    this.entries.set(name, { template, proof, expiresAt, bytes, reportAt: 0, isUsed: false });
+    this.entries.set(name, { template, isStale, proof, expiresAt, bytes, reportAt: 0, isUsed: false });
     this.bytes += bytes;
   }
 
