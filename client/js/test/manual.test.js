@@ -11,7 +11,7 @@ const worker = database.startWorker();
 after(() => Promise.all([node.kill(), worker.kill()]));
 
 test("the examples of the manual print what their comments say", async () => {
-  assert.equal(programs.length, 4);
+  assert.equal(programs.length, 5);
   for (const program of programs) {
     const code = program.replace('"redis://127.0.0.1:8001/0"', `"${node.url}/0", timeoutMs: ${PATIENCE_MS}`);
     assert.doesNotMatch(code, /:8001/);
