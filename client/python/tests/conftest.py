@@ -27,8 +27,8 @@ class Blocking:
     def __getattr__(self, name):
         def call(*args, **kwargs):
             if name.startswith(("get_or_load", "load")):
-                key, loader = args
-                args = key, lambda *keys: asyncio.to_thread(loader, *keys)
+                *others, loader = args
+                args = *others, lambda *keys: asyncio.to_thread(loader, *keys)
             method = getattr(self._cache, "aclose" if name == "close" else name)
             return asyncio.run_coroutine_threadsafe(method(*args, **kwargs), self._loop).result()
 

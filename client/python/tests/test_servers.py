@@ -34,6 +34,10 @@ RULES = "+select +ping +client|tracking +hoard.probe +hoard.get +hoard.set +hoar
         ("a", "a", {"lease": 601}, "lease"),
         ("a", "a", {"jitter": 2}, "jitter"),
         ("a", "a", {"codec": "yaml"}, "codec"),
+        ("a", "a", {"verify": 5}, "verify must be a number from 0 to 1"),
+        ("a", "a", {"verify": "0.1"}, "verify must be a number"),
+        ("a", "a", {"refreshes_max": 0}, "refreshes_max"),
+        ("a", "a", {"metrics": "no"}, "metrics must be True or False"),
     ],
 )
 def test_invalid_settings_are_named(urls, name, options, message):
@@ -50,6 +54,7 @@ def test_invalid_settings_are_named(urls, name, options, message):
         (lambda it: it.get_or_load(1, never, tags=never), "only `cached` takes a function"),
         (lambda it: it.set(1, 1, tags=None), "list, not NoneType"),
         (lambda it: it.cached(60), "need their names"),
+        (lambda it: it.get_or_load_refreshed(1, 30, never), "must be a Refresh"),
         (lambda it: it.set(1, 1, tags=[1]), "a tag must"),
         (lambda it: it.set(1, 1, tags=map(str, range(33))), "at most 32"),
         (lambda it: it.get_or_load_many([1], lambda keys: keys), "mapping"),

@@ -7,6 +7,7 @@ sockets, threads and tasks only through `_runtime`. So does `_queue`, the core o
 from ._codec import CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key
+from ._refresh import Refresh
 from ._rows import Row, Table
 from ._settings import Options
 from ._sql_values import Json
@@ -45,6 +46,7 @@ __all__ = [
     "Options",
     "Overloaded",
     "PermissionDenied",
+    "Refresh",
     "Refused",
     "Row",
     "Stats",

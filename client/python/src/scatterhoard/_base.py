@@ -5,19 +5,20 @@ import functools
 import os
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import replace
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
+from ._background import Caller, KeyedCall
 from ._codec import OTHER_CODEC, Codec, CodecName, CustomCodec, needs_type
 from ._functions import FunctionKeys, FunctionNames, return_type
 from ._interruption import raise_interruption
 from ._keys import Key, encode_key
-from ._loading import Core, Loader
+from ._loading import KEY_BYTES_MAX, Core
 from ._memory import NearMemory
 from ._methods import Invalidation, Method
 from ._near import NearCache
 from ._process import Encoded, Process
-from ._runtime import LoaderCall, Runtime, process_identity
+from ._refresh import Refresh, Registration
+from ._runtime import Loader, LoaderCall, Runtime, process_identity
 from ._settings import Lifetime, Options, Settings, Tags, Ttl
 from ._stats import Stats
 
@@ -67,12 +68,13 @@ class Batch(Generic[K]):
             keys = [(self._cache._prefix + encode_key(_as_key(key)), key) for key in list(rows)]
             values |= {name: it for name, key in keys if name in absent and (it := rows.get(key)) is not None}
             returned = {name for name, _ in keys}
-            if not returned <= self.names.keys() and (doubtful := absent - returned):
+            is_expected = self._cache._settings.extra_rows or returned <= self.names.keys()
+            if not is_expected and (doubtful := absent - returned):
                 # The database may have matched "Alice" with "alice".
                 self._cache._state().process.warn_once(
                     "unrequested",
                     "a loader has returned keys that were not requested, so those that it has left out are not "
-                    "cached; return each key as it was requested, with None if it has no value",
+                    "cached; return each key as it was requested, with None if it has no value, or set extra_rows=True",
                 )
                 return {name: it for name, it in values.items() if name not in doubtful}
         return values
@@ -89,6 +91,7 @@ class BaseCache(Generic[V]):
     def __init__(self, urls: str | Sequence[str], name: str, value_type: Any, options: Options) -> None:
         self._settings = Settings(urls, name, options)
         self._prefix = self._settings.prefix
+        self._verify = self._settings.verify or None
         self._type = Any if value_type is None else value_type
         self._codec = Codec(self._settings.codec, self._type, compression=self._settings.compression)
         self._functions = FunctionNames()
@@ -104,7 +107,7 @@ class BaseCache(Generic[V]):
         return {name: it for name, it in vars(self).items() if name not in local}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update(state)
+        vars(self).update({"_verify": None} | state)
         self._functions = FunctionNames()
         self._states = _states_by_id.setdefault(self._id, States())
         self._attach()
@@ -116,12 +119,32 @@ class BaseCache(Generic[V]):
         """Returns the current counts of this process."""
         process, cores = self._state()
         nears = [core.near for core in list(cores.values())]
-        return replace(
-            process.stats,
-            near_count=sum(map(len, nears)),
-            near_bytes=sum(near.size for near in nears),
-            pending_invalidations=len(process.pending.numbers),
-        )
+        stats = copy.copy(process.stats)
+        stats.near_count = sum(map(len, nears))
+        stats.near_bytes = sum(near.size for near in nears)
+        stats.pending_invalidations = len(process.pending.numbers)
+        return stats
+
+    def stop_refreshing(self, key: Key) -> None:
+        """Ends the periodic refreshes of a key by this process. A running one is still stored."""
+        name = self._prefix + encode_key(key)
+        for core in list(self._state().cores.values()):
+            core.refresher.registered.pop(name, None)
+
+    def _register(
+        self, core: Core, name: bytes, refresh: Refresh, loader: Callable[[], Any], ttl: Ttl, tags: Tags
+    ) -> Lifetime:
+        """Starts the periodic refreshes of a key, unless they are running. Returns the lifetime of its values."""
+        if not isinstance(refresh, Refresh):
+            raise TypeError(f"refresh must be a Refresh, as in Refresh(every=30), not {type(refresh).__qualname__}")
+        if registration := core.refresher.registered.get(name):
+            refresh = registration.refresh
+        lifetime = self._settings.refreshed_lifetime(refresh.every, ttl, tags)
+        if not registration and len(name) <= KEY_BYTES_MAX:
+            caller = Caller(core.runtime)
+            check = functools.partial(core.refresh_if_due, name, caller.adapt(load_one(loader)), self._codec, lifetime)
+            core.refresher.add(Registration(name, refresh, loader, check, caller.context))
+        return lifetime
 
     def _state(self) -> State:
         identity = process_identity()
@@ -180,6 +203,7 @@ class Decoration:
         self._lifetime = cache._settings.lifetime(ttl, soft_ttl, () if callable(tags) else tags)
         self.keys = FunctionKeys(cache._prefix + cache._functions.register(function, name), function, key)
         self._copies_arguments = key is None and self._lifetime.soft_ttl and cache._settings.background_reload
+        self._has_key_function = key is not None
         self._choice = cache._settings.codec if codec is None else codec
         self._subject = f"a result of {name or function.__qualname__}"
         # Not a `cached_property`: in Python 3.11 that has a lock, which a fork could leave locked.
@@ -212,7 +236,8 @@ class Decoration:
         if self._copies_arguments:
             # A reload runs after the call has returned, when the caller may have changed them.
             args, kwargs = copy.deepcopy((args, kwargs))
-        return load_one(functools.partial(self._function, *args, **kwargs))
+        kind = KeyedCall if self._cache._verify and not self._has_key_function else functools.partial
+        return load_one(kind(self._function, *args, **kwargs))
 
     def lifetime(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lifetime:
         if self._tags is None:

@@ -56,6 +56,8 @@ class Leases:
     """See `_late`."""
     markers: dict[bytes, bytes] = field(default_factory=dict)
     """The witnesses that this call has created."""
+    refused: Sequence[bytes] = ()
+    """The names whose values the cluster has refused."""
 
 
 def token_of(reply: Reply) -> bytes | None:
@@ -91,14 +93,20 @@ class Cluster:
         self._lease_ms = milliseconds(settings.lease)
         self._retrying = threading.Lock()
         self._has_joined = False
-        self._is_closed = False
+        self.is_closed = False
         self._has_warned = False
         # Those that were logged in this outage.
         self._causes: set[str] = set()
 
+    def traced(self, operation: bytes, names: Sequence[bytes], work: Awaitable[list[Reply]]) -> Awaitable[list[Reply]]:
+        """Gives the request of a call a span, unless it is for no keys, and so sends nothing."""
+        spans = self._settings.spans
+        return spans.request(operation, names, work) if spans and names else work
+
     async def peek(self, names: Sequence[bytes]) -> list[Reply]:
         """Returns the replies of `HOARD.GET`. Raises the first error."""
-        replies = await self._read([(b"HOARD.GET", name) for name in names], self._patience, {})
+        commands = [(b"HOARD.GET", name) for name in names]
+        replies = await self.traced(b"HOARD.GET", names, self._read(commands, self._patience, {}))
         for reply in replies:
             if isinstance(reply, Error):
                 raise NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
@@ -122,7 +130,9 @@ class Cluster:
         """Stores loaded values, and ends all the leases. Returns the names of the values that were accepted."""
         tokens, witnesses = leases.tokens, leases.witnesses
         entries = {name: leases.lifetime.arguments(values[name]) for name in tokens if name in values}
-        replies = await self.attempt([(b"HOARD.FILL", name, tokens[name], *it) for name, it in entries.items()])
+        commands = [(b"HOARD.FILL", name, tokens[name], *it) for name, it in entries.items()]
+        replies = await self.traced(b"HOARD.FILL", list(entries), self.attempt(commands))
+        leases.refused = [name for name, reply in zip(entries, replies, strict=True) if isinstance(reply, Refused)]
         filled = {name for name, reply in zip(entries, replies, strict=True) if reply == 1}
         if monotonic() < leases.ends_at:
             # The lease has not expired. If no marker has used it, a write has voided it, such as a new time to live.
@@ -166,7 +176,7 @@ class Cluster:
         """Like `write`, for commands that depend on the value of the key. Pending invalidations go first."""
         if covering := self._pending.covering(name):
             await self.invalidate(covering)
-        return await self.write(commands, [name])
+        return await self.traced(commands[0][0], [name], self.write(commands, [name]))
 
     def new_write(self, names: Sequence[bytes], lifetime: Lifetime) -> Write:
         # The test of the connection may take as long as the write.
@@ -188,7 +198,7 @@ class Cluster:
             self._pending.supersede(removals, write.number, write.scope)
             if rejected := [(b"DEL", name) for name in write.names if name not in values]:
                 await self.invalidate(rejected, write.number)
-            await self.write(commands, list(values), is_needed)
+            await self.traced(b"HOARD.SET", list(values), self.write(commands, list(values), is_needed))
         except Refused as error:
             # For example without memory.
             if not isinstance(error, PermissionDenied):
@@ -215,7 +225,7 @@ class Cluster:
         unconfirmed = commands
         try:
             self._pending.supersede(commands, number, self._runtime.scope)
-            replies = await self._execute(commands, lambda plain: self._call(plain, self._patience))
+            replies = await self._execute(commands, self._send_invalidations)
             if self._pending.numbers:
                 # Before a confirmation ends the hiding of near values.
                 self._forget(commands)
@@ -239,19 +249,19 @@ class Cluster:
     async def scan(self, pattern: bytes, cursor: bytes) -> tuple[bytes | None, list[bytes]]:
         """Returns the next cursor, if any, and some keys. Raises an error."""
         command = b"SCAN", cursor, b"MATCH", pattern, b"COUNT", b"%d" % BATCH_COMMANDS_MAX
-        ((cursor, names),) = raise_errors(await self._call([command], self._patience))
+        ((cursor, names),) = raise_errors(await self.traced(b"SCAN", [pattern], self._call([command], self._patience)))
         return None if cursor == b"0" else cursor, names
 
     async def with_values(self, names: Sequence[bytes]) -> list[bytes]:
         """Leaves out markers, and keys whose removal is pending."""
         names = [name for name in names if not self._pending.covering(name)]
         commands = [(b"GETRANGE", name, b"0", b"%d" % len(MARKER_START)) for name in names]
-        starts = raise_errors(await self._call(commands, self._patience))
+        starts = raise_errors(await self.traced(b"GETRANGE", names, self._call(commands, self._patience)))
         return [name for name, start in zip(names, starts, strict=True) if start and not is_marker(start)]
 
     async def close(self) -> None:
         """Tries the pending invalidations once more. Raises an error if some remain."""
-        self._is_closed = True
+        self.is_closed = True
         try:
             while self._pending.numbers:
                 if not await self._retry_oldest(held=()):
@@ -260,6 +270,13 @@ class Cluster:
             # Nothing retries them any more, so they would hide the values of other caches forever.
             self._pending.withdraw()
             await self.link.leave(self.near)
+
+    async def _send_invalidations(self, commands: list[Command]) -> list[Reply]:
+        if not commands:
+            return []
+        # Keys, tags or prefixes.
+        names = [it[3] if it[0] == b"EVAL" else it[-1] for it in commands]
+        return await self.traced(commands[-1][0], names, self._call(commands, self._patience))
 
     async def _execute(
         self, invalidations: Sequence[Command], send: Callable[[list[Command]], Awaitable[list[Reply]]]
@@ -277,7 +294,7 @@ class Cluster:
             while cursor:
                 cursor, names = await self.scan(pattern, cursor)
                 has_begun |= bool(names)
-                count += sum(raise_errors(await self._call([(b"DEL", name) for name in names], self._patience)))
+                count += sum(raise_errors(await self._send_invalidations([(b"DEL", name) for name in names])))
         except Error as error:
             return InDoubt(str(error)) if has_begun and isinstance(error, NotDone) else error
         return count
@@ -306,7 +323,7 @@ class Cluster:
         is_needed: IsNeeded | None = None,
     ) -> list[Reply]:
         """Returns a reply or an error for each command."""
-        if not (self._has_joined or self._is_closed):
+        if not (self._has_joined or self.is_closed):
             self.link.join(self.near)
             self._has_joined = True
         if len(commands) == 1 and self._breaker.allows_call(now := monotonic()):
@@ -410,7 +427,7 @@ class Cluster:
                 self.near.remove([command[1]])
                 return
         if not self._pending.covering(command[1]):
-            self.near.put(command[1], stored, sent_at + seconds)
+            self.near.put(command[1], stored, sent_at + seconds, is_stale=reply[0] == b"stale")
 
     def _release_late(self, commands: Sequence[Command], replies: list[Reply]) -> None:
         tokens = {command[1]: token_of(reply) for command, reply in zip(commands, replies, strict=True)}
@@ -436,7 +453,7 @@ class Cluster:
         return unconfirmed
 
     def _has_retries(self) -> bool:
-        return bool(self._pending.numbers) and not self._is_closed
+        return bool(self._pending.numbers) and not self.is_closed
 
     def _start_retries(self) -> None:
         if self._has_retries():
@@ -463,7 +480,7 @@ class Cluster:
         pause = PENDING_SECONDS_MIN
         while self._pending.numbers:
             await self._runtime.sleep(pause)
-            if self._is_closed:
+            if self.is_closed:
                 return
             pause = min(2 * pause, PENDING_SECONDS_MAX)
             while self._pending.numbers and await self._retry_unheld():

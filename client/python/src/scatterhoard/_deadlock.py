@@ -37,7 +37,18 @@ _tables: set["weakref.ref[FlightTable]"] = set()
 class Flight:
     """The lookup and the load of a key, for all its callers. See `_loading`."""
 
-    __slots__ = ("deadline", "failure", "is_hit", "is_uncached", "load", "needs_permit", "read_at", "signals", "stored")
+    __slots__ = (
+        "deadline",
+        "failure",
+        "has_failed",
+        "hit",
+        "is_uncached",
+        "load",
+        "needs_permit",
+        "read_at",
+        "signals",
+        "stored",
+    )
 
     def __init__(self, deadline: float) -> None:
         self.deadline = deadline
@@ -47,10 +58,13 @@ class Flight:
         self.stored: bytes | None = None
         self.failure: tuple[Exception, Collection[bytes]] | None = None
         """An error, and the names that may have caused it."""
+        self.has_failed = False
+        """Also true after an error that no other caller may get."""
         self.load: Load | None = None
         """The loader that its owner is running, possibly for other keys."""
         self.needs_permit = False
-        self.is_hit = False
+        self.hit: bytes | None = None
+        """The kind of the reply that had `stored`."""
         self.is_uncached = False
         """The result cannot be copied, so each waiting caller loads its own."""
         self.read_at = -1

@@ -4,6 +4,7 @@ A signal handler can raise any type at any point, for example `TimeoutError` in 
 clause that would hide or share an exception asks this module.
 """
 
+import asyncio
 import inspect
 import signal
 import traceback
@@ -22,6 +23,17 @@ def interruption(error: BaseException) -> BaseException | None:
 def raise_interruption(error: BaseException) -> None:
     if (cause := interruption(error)) is not None:
         raise cause
+
+
+def is_cancellation(error: BaseException) -> bool:
+    """Returns true if the caller of a loader was certainly interrupted. A `gevent.Timeout` may be that of the source,
+    and so may a `CancelledError` in a task that was not cancelled."""
+    if isinstance(error, asyncio.CancelledError):
+        task = asyncio._get_running_loop() and asyncio.current_task()
+        return bool(task and task.cancelling())
+    if isinstance(error, Exception):
+        return interruption(error) is not None
+    return isinstance(error, KeyboardInterrupt | SystemExit | GeneratorExit) or type(error).__name__ == "GreenletExit"
 
 
 def _is_from_handler(error: BaseException) -> bool:

@@ -8,38 +8,45 @@ flight. So no caller gets a value older than a write that was acknowledged befor
 A caller completes its own flights before it waits for others, so callers with several keys cannot deadlock. It
 reloads a value after it has completed the flight with the old one, so no other caller waits for a reload. Loaders
 that wait can still deadlock: see `_deadlock`.
+
+Waiting must not be much slower than having no cache. So a caller stops waiting after two loads of others that have left
+it without a result, and never waits for a value that is known to be uncacheable: see `_uncached`.
 """
 
 import contextlib
+import contextvars
 import itertools
 import threading
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, TypeAlias
+from typing import Any
 
+from ._background import Caller
 from ._clock import monotonic
 from ._cluster import PATIENT_TIMEOUTS, PENDING, STALE_SECONDS, Cluster, Leases, log, marker_of, token_of
 from ._codec import Codec, Unreadable
 from ._deadlock import Flight, FlightTable, Load, Wait, has_permit, outer_loads
 from ._format import has_stamp
 from ._glob import as_prefix, matches
-from ._interruption import interruption, raise_interruption
+from ._interruption import interruption, is_cancellation, raise_interruption
 from ._near import Bypass, NearCache
 from ._outage import DELETE_MATCHING
 from ._process import Encoded, Process
+from ._refresh import Refresher, pause_after
 from ._resp import Command, Reply
-from ._runtime import Runtime
+from ._runtime import Loader, Runtime
 from ._settings import Lifetime, Settings
+from ._uncached import Reason
+from ._verify import Verifier, chance
 from .errors import Error, Overloaded, WrongServer
-
-# Returns the value for each name; None if the source has none. A name that it leaves out is None too, but not cached.
-Loader: TypeAlias = Callable[[list[bytes]], Awaitable[dict[bytes, Any]]]
 
 # Pauses between lookups while another process loads. `HOARD.WAIT` would block the shared connection.
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.005, 0.05
 # After this many leases a caller loads without one. More than two, so that after a failed loader one caller loads,
 # and not all that have waited for it.
 WAIT_LEASES_MAX = 2.5
+# Not one, for the same reason. A load whose caller was cancelled does not count.
+VAIN_WAITS_MAX = 2
 # In the background. Further values after their soft deadline are reloaded by later reads.
 REFRESHES_MAX = 16
 # Loads of a key inside its own loader. Python would not end a recursion through tasks or threads.
@@ -66,6 +73,18 @@ class Call:
     """The start of the last lookup."""
     deadlocked: Mapping[bytes, bytes | None] | None = None
     """The last result of `Wait.deadlocked`."""
+    vain_waits_count: int = 0
+    """Rounds in which the load of another caller has ended without a result for this one."""
+    leases_left_ms: Mapping[bytes, int] | None = None
+    """Those of other processes, at the last lookup."""
+    samples: dict[bytes, bytes | None] | None = None
+    """Its fresh hits, if they are to be verified."""
+
+    def record_leases(self, replies: Mapping[bytes, Reply]) -> None:
+        """A lease with more time left than before is another one."""
+        before = self.leases_left_ms or {}
+        self.leases_left_ms = {name: it[1] for name, it in replies.items() if type(it) is list and it[0] == b"wait"}
+        self.vain_waits_count += any(left > before.get(name, left) for name, left in self.leases_left_ms.items())
 
     def hand_over(self, tokens: dict[bytes, bytes]) -> dict[bytes, bytes]:
         for name in tokens:
@@ -94,9 +113,15 @@ class Core:
         self._ticks = itertools.count()
         self._permits = runtime.semaphore(settings.degraded_loads_max)
         self._refreshes = threading.Semaphore(REFRESHES_MAX)
+        self._verifier = Verifier(settings, runtime, self.cluster, process)
+        self.refresher = Refresher(settings, runtime, process)
+        self._registered = self.refresher.registered
+        process.nears.add(near)
 
     def get_near(self, name: bytes, codec: Codec) -> Any:
         """Returns the value, None for a missing value, or `...` if the near cache cannot answer."""
+        if self._registered and (registration := self._registered.get(name)):
+            registration.read_at = monotonic()
         entry = self.near.get(name, monotonic())
         if entry is None or (self.pending.has_had_any and self.pending.covering(name)):
             return ...
@@ -111,6 +136,11 @@ class Core:
 
     def get_near_many(self, names: Iterable[bytes], codec: Codec) -> dict[bytes, Any]:
         return {name: value for name in names if (value := self.get_near(name, codec)) is not ...}
+
+    def verify_near(self, names: Iterable[bytes], loader: Loader, codec: Codec) -> None:
+        now = monotonic()
+        hits = {name: it.stored for name in names if (it := self.near.get(name, now)) and not it.is_stale}
+        self._verifier.start(hits, loader, codec)
 
     async def get(self, names: Sequence[bytes], codec: Codec) -> dict[bytes, Any]:
         """Returns the entries that the cluster has."""
@@ -168,16 +198,26 @@ class Core:
         )
 
     async def close(self) -> None:
+        self.refresher.close()
         # First, because a removal that is cancelled becomes pending.
         await self.runtime.stop(self.grace_seconds)
         await self.cluster.close()
 
     async def get_or_load(
-        self, names: Sequence[bytes], loader: Loader, codec: Codec, lifetime: Lifetime, *, prefers_stored: bool = False
+        self,
+        names: Sequence[bytes],
+        loader: Loader,
+        codec: Codec,
+        lifetime: Lifetime,
+        *,
+        prefers_stored: bool = False,
+        is_verifiable: bool = True,
     ) -> dict[bytes, Any]:
         """Returns a value or None for each of the names, which must differ. With `prefers_stored`, a value that was
         stored during the load replaces the result of the loader."""
         call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored, {}, {}, {}, {})
+        if self._settings.verify and is_verifiable and chance() < self._settings.verify:
+            call.samples = {}
         requested = names
         alone = []
         for name in names:
@@ -195,11 +235,7 @@ class Core:
                 if call.flights:
                     await self._fly(call)
             except BaseException as error:
-                if call.held and isinstance(error, GeneratorExit):
-                    self.cluster.release_later(call.held.copy(), call.markers)
-                elif call.held:
-                    # It waits, because the exception may end the process.
-                    await self.runtime.shield(self.cluster.release(call.held.copy(), call.markers))
+                await self._release(call, error)
                 raise
             finally:
                 # After an exception. The callers that wait for a flight without an error try again.
@@ -211,7 +247,16 @@ class Core:
             if names and (alone := [name for name in names if joined[name].is_uncached]):
                 await self._load_alone(call, alone)
                 names = [name for name in names if name not in call.values]
+        if call.samples:
+            self._verifier.start(call.samples, loader, codec)
         return call.values
+
+    async def _release(self, call: Call, error: BaseException) -> None:
+        if call.held and isinstance(error, GeneratorExit):
+            self.cluster.release_later(call.held.copy(), call.markers)
+        elif call.held:
+            # It waits, because the exception may end the process.
+            await self.runtime.shield(self.cluster.release(call.held.copy(), call.markers))
 
     def _warn_of_long_key(self, name: bytes, codec: Codec) -> None:
         self.process.warn_once(
@@ -261,7 +306,11 @@ class Core:
                 flight = self._flights.get(name)
                 if flight is None or now >= flight.deadline:
                     call.flights[name] = self._flights[name] = Flight(deadline)
-                elif call.deadlocked and name in call.deadlocked:
+                elif (
+                    (call.deadlocked and name in call.deadlocked)
+                    or call.vain_waits_count >= VAIN_WAITS_MAX
+                    or self.process.uncached.reason(name) is Reason.UNENCODED
+                ):
                     call.flights[name] = Flight(deadline)
                 else:
                     flight.signals[call.tick] = self.runtime.signal()
@@ -293,7 +342,8 @@ class Core:
                 if flight.failure and requested.issuperset(flight.failure[1]):
                     raise flight.failure[0]
                 if call.tick < flight.read_at:
-                    self._accept(call, name, flight.stored, flight.is_hit)
+                    self._accept(call, name, flight.stored, flight.hit)
+        call.vain_waits_count += any(flight.has_failed for flight in joined.values())
         return [name for name in joined if name not in call.values]
 
     async def _wait_for_flight(self, call: Call, flight: Flight, wait: Wait) -> bool:
@@ -306,15 +356,17 @@ class Core:
             call.deadlocked = wait.deadlocked()
         return False
 
-    def _accept(self, call: Call, name: bytes, stored: bytes | None, is_hit: bool) -> bool:
+    def _accept(self, call: Call, name: bytes, stored: bytes | None, hit: bytes | None) -> bool:
         """Each caller decodes its own copy. Returns false if that fails."""
         try:
             call.values[name] = None if stored is None else call.codec.decode(stored)
         except Unreadable as error:
             self.process.log_unreadable(stored or b"", call.codec, error)
             return False
-        if is_hit:
+        if hit:
             self.stats.cluster_hits += 1
+            if call.samples is not None and hit != b"stale":
+                call.samples[name] = stored
         else:
             self.stats.misses += 1
         return True
@@ -322,10 +374,13 @@ class Core:
     async def _fly(self, call: Call) -> None:
         """Completes the flights of a call."""
         pause = POLL_SECONDS_MIN
+        reloads_later = self._settings.background_reload or call.lifetime.period is not None
         while True:
             names, read_at = list(call.flights), next(self._ticks)
             call.asked_at = monotonic()
-            replies = await self.cluster.lookup(names, call.held)
+            lookup = self.cluster.lookup(names, call.held)
+            # The polls of a long wait would fill a trace.
+            replies = await (self.cluster.traced(b"HOARD.GET", names, lookup) if pause == POLL_SECONDS_MIN else lookup)
             misses = {}
             stale = {}
             for index, name in enumerate(names):
@@ -334,11 +389,11 @@ class Core:
                     misses[name] = reply
                 elif reply[0] == b"stale" and token_of(reply):
                     stale[name] = reply
-            if stale and self._settings.background_reload:
+            if stale and reloads_later:
                 self._start_reload(call, self._leases(call, stale))
             if misses:
                 await self._handle_misses(call, misses)
-            if stale and not self._settings.background_reload:
+            if stale and not reloads_later:
                 await self._reload(call, self._leases(call, stale))
             if not call.flights:
                 return
@@ -352,16 +407,19 @@ class Core:
         if isinstance(reply, Error) or reply[0] not in (b"value", b"stale", b"negative"):
             return False
         stored = None if reply[0] == b"negative" else reply[1]
-        if not self._accept(call, name, stored, is_hit=True):
+        if not self._accept(call, name, stored, reply[0]):
             return False
+        self.process.uncached.forget(name)
         flight = call.flights[name]
-        flight.stored, flight.read_at, flight.is_hit = stored, read_at, True
+        flight.stored, flight.read_at, flight.hit = stored, read_at, reply[0]
         self._land(call, name)
         return True
 
     async def _handle_misses(self, call: Call, replies: dict[bytes, Reply]) -> None:
         granted, unleased, unreadable = {}, [], []
-        deadlocked = {}
+        # The names to load although another caller has their lease.
+        contested = {}
+        call.record_leases(replies)
         has_given_up = monotonic() - call.started_at > WAIT_LEASES_MAX * self._settings.lease
         # The lease may belong to the call that this one has interrupted.
         has_given_up |= isinstance(self.near, Bypass)
@@ -377,7 +435,9 @@ class Core:
             elif reply[0] in (b"value", b"stale"):
                 unreadable.append(name)
             elif call.deadlocked and name in call.deadlocked:
-                deadlocked[name] = call.deadlocked[name]
+                contested[name] = call.deadlocked[name]
+            elif call.vain_waits_count >= VAIN_WAITS_MAX or self.process.uncached.reason(name):
+                contested[name] = None
         if unreadable:
             # The cluster grants no lease while it has a value.
             try:
@@ -386,13 +446,13 @@ class Core:
                 unleased += unreadable
         leases = self._leases(call, granted)
         # The first fill wins. These leases also precede this load, so each later invalidation voids its result.
-        shared = {name: token for name, token in deadlocked.items() if token}
+        shared = {name: token for name, token in contested.items() if token}
         overtaken = {name: flight for name in shared if (flight := self._flights.get(name))}
         leases.tokens |= shared
         if unleased:
-            await self._load_degraded(call, leases, [*granted, *deadlocked, *unleased])
-        elif granted or deadlocked:
-            await self._load(call, leases, [*granted, *deadlocked])
+            await self._load_degraded(call, leases, [*granted, *contested, *unleased])
+        elif granted or contested:
+            await self._load(call, leases, [*granted, *contested])
         for name, flight in overtaken.items():
             self._end_flight(name, flight)
 
@@ -429,6 +489,9 @@ class Core:
             stored = await self._run_loader(call, names)
         except BaseException as error:
             self.stats.misses += len(names)
+            if not is_cancellation(error):
+                for flight in call.flights.values():
+                    flight.has_failed = True
             if isinstance(error, Exception) and interruption(error) is None:
                 for name in names:
                     call.flights[name].failure = error, names
@@ -457,11 +520,12 @@ class Core:
         """Adds the results to the call. Returns the bytes of those that can be cached."""
         self.stats.loads += 1
         outer, load = outer_loads.get(), Load(self._table, call.flights, call.held, self.runtime.stack())
+        spans, started_at = self._settings.spans, monotonic()
         try:
             outer_loads.set((*outer, load))
             for flight in call.flights.values():
                 flight.load = load
-            values = await call.loader(names)
+            values = await (spans.load(names, call.loader(names)) if spans else call.loader(names))
         except BaseException as error:
             self.stats.load_failures += isinstance(error, Exception)
             if interruption(error) is not None:
@@ -472,8 +536,11 @@ class Core:
             load.end()
             for flight in call.flights.values():
                 flight.load = None
+            if self.process.record_load_seconds:
+                self.process.record_load_seconds(monotonic() - started_at)
         self.process.record_completed_load(names)
         stored = self.process.encode_loaded(values, call.codec)
+        self.process.uncached.record(names, stored, Reason.UNENCODED)
         call.values.update(dict.fromkeys(names) | values)
         return stored
 
@@ -481,6 +548,7 @@ class Core:
         is_late = monotonic() > leases.ends_at
         filled = await self.cluster.fill(leases, stored)
         call.hand_over(leases.tokens)
+        self.process.uncached.record([*filled, *leases.refused], filled, Reason.REFUSED)
         if is_late and leases.tokens.keys() - filled - leases.witnesses.keys():
             log.warning("cache %s: a load that outlasted its lease is not cached; raise `lease`", self._settings.name)
         return filled
@@ -488,23 +556,23 @@ class Core:
     async def _reload(self, call: Call, leases: Leases) -> None:
         """Replaces values after their soft deadline, also in the result of the call."""
         try:
-            self._reloads.add(leases)
             await self._replace_values(call, leases)
-        finally:
-            self._reloads.discard(leases)
-
-    async def _replace_values(self, call: Call, leases: Leases) -> None:
-        try:
-            stored = await self._run_loader(call, list(leases.tokens))
         except Exception as error:
             raise_interruption(error)
             log.warning("cache %s: a reload failed; the old value is served", self._settings.name, exc_info=True)
             self.runtime.spawn(self._release_after_pause(call.hand_over(leases.tokens)))
-            return
-        if outdated := [name for name in leases.tokens if name not in stored]:
-            with contextlib.suppress(Error):
-                await self.delete(outdated)
-        await self._fill(call, leases, stored)
+
+    async def _replace_values(self, call: Call, leases: Leases) -> set[bytes]:
+        """Returns the names that were filled."""
+        try:
+            self._reloads.add(leases)
+            stored = await self._run_loader(call, list(leases.tokens))
+            if outdated := [name for name in leases.tokens if name not in stored]:
+                with contextlib.suppress(Error):
+                    await self.delete(outdated)
+            return await self._fill(call, leases, stored)
+        finally:
+            self._reloads.discard(leases)
 
     async def _release_after_pause(self, tokens: dict[bytes, bytes]) -> None:
         """Meanwhile the leases keep all processes from calling a failing source again."""
@@ -512,14 +580,40 @@ class Core:
         await self.cluster.release(tokens)
 
     def _start_reload(self, call: Call, leases: Leases) -> None:
+        loader, context = call.loader, contextvars.copy_context()
+        if call.lifetime.period:
+            # This call was faster than the refresh, whose loader must run in the same way.
+            caller = Caller(self.runtime)
+            loader, context = caller.adapt(loader), caller.context
+
         async def reload() -> None:
             try:
-                await self._reload(replace(call, flights={}, held={}, values={}), leases)
+                await self._reload(replace(call, loader=loader, flights={}, held={}, values={}), leases)
             finally:
                 self._refreshes.release()
 
         call.hand_over(leases.tokens)
         if not self._refreshes.acquire(blocking=False):
             self.cluster.release_later(leases.tokens)
-        elif not self.runtime.spawn_reload(reload()):
+        elif not context.run(self.runtime.spawn_reload, reload()):
             self._refreshes.release()
+
+    async def refresh_if_due(self, name: bytes, loader: Loader, codec: Codec, lifetime: Lifetime) -> float:
+        """Returns the time until the next check. It is no read, and never loads without a lease."""
+        assert lifetime.period
+        now = monotonic()
+        call = Call(loader, codec, lifetime, next(self._ticks), now, False, {name: Flight(now)}, {}, {}, {}, now)
+        try:
+            (reply,) = await self.cluster.lookup([name], call.held)
+            if not token_of(reply):
+                return pause_after(reply, lifetime.period)
+            leases = self._leases(call, {name: reply})
+            try:
+                if reply[0] == b"load":
+                    self.process.late.watch(leases)
+                return 0 if await self._replace_values(call, leases) else lifetime.period
+            finally:
+                self.process.late.forget(leases)
+        except BaseException as error:
+            await self._release(call, error)
+            raise

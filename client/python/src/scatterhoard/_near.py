@@ -9,8 +9,9 @@ later than the bound after its read, unless its leader has confirmed that all ch
 
 import math
 import threading
+import weakref
 from collections import OrderedDict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from ._clock import monotonic
@@ -42,6 +43,7 @@ class Entry:
     proof: Proof
     expires: float
     size: int
+    is_stale: bool
     report_at: float = 0.0
     is_used: bool = False
 
@@ -83,7 +85,7 @@ class NearCache:
             self._served.append(name)
         return entry
 
-    def put(self, name: bytes, stored: bytes | None, expires: float) -> None:
+    def put(self, name: bytes, stored: bytes | None, expires: float, *, is_stale: bool = False) -> None:
         slot, size = slot_of(name), ENTRY_BYTES + len(name) + len(stored or b"")
         with self._lock:
             self._remove(name)
@@ -92,7 +94,7 @@ class NearCache:
             for proof in self._proofs:
                 if proof.first_slot <= slot <= proof.last_slot:
                     self._make_room(size)
-                    self._entries[name] = Entry(stored, proof, expires, size)
+                    self._entries[name] = Entry(stored, proof, expires, size, is_stale)
                     self.size += size
                     return
             self._probed_at = -math.inf
@@ -177,6 +179,19 @@ class NearCache:
             else:
                 self._remove(name)
                 self._stats.evictions += 1
+
+
+class Nears:
+    """The near caches of all event loops of a cache. Unlike a `WeakSet`, any thread may iterate over it."""
+
+    def __init__(self) -> None:
+        self._references: set[weakref.ref[NearCache]] = set()
+
+    def add(self, near: NearCache) -> None:
+        self._references.add(weakref.ref(near, self._references.discard))
+
+    def __iter__(self) -> Iterator[NearCache]:
+        return (near for it in self._references.copy() if (near := it()) is not None)
 
 
 class Bypass(NearCache):

@@ -1,7 +1,7 @@
 """The state of a cache that all threads and event loops of a process share."""
 
 from asyncio import CancelledError
-from collections.abc import Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ._cluster import log
@@ -9,9 +9,11 @@ from ._codec import OTHER_CODEC, Codec, Unreadable, codec_of
 from ._exact import Altered
 from ._interruption import raise_interruption
 from ._late import LateLoads
+from ._near import Nears
 from ._outage import PendingInvalidations
 from ._settings import Settings
 from ._stats import Stats
+from ._uncached import UncachedKeys
 
 # Beyond this, warnings are repeated. Programs can create any number of types.
 WARNINGS_COUNT_MAX = 1000
@@ -31,6 +33,13 @@ class Process:
         self.stats = Stats()
         self.pending = PendingInvalidations(settings.pending_max, settings.databases)
         self.late = LateLoads(settings)
+        self.uncached = UncachedKeys()
+        self.nears = Nears()
+        self.record_load_seconds: Callable[[float], None] | None = None
+        if settings.metrics:
+            from ._metrics import Source, export
+
+            self.record_load_seconds = export(Source(settings.name, self.stats, settings.near_bytes > 0), self.nears)
         self._name = settings.name
         self._warned: set[Hashable] = set()
         self._loads_in_background = settings.background_load

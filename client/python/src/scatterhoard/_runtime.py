@@ -6,13 +6,16 @@ The core consists of coroutines, so that it exists once. With `_threads` they ne
 import os
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Hashable, Sequence
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self, TypeAlias, TypeVar
 
 from ._address import Address
 from ._resp import Command, Reply
 from ._stacks import Stack
 
 T = TypeVar("T")
+
+# Returns the value for each name; None if the source has none. A name that it leaves out is None too, but not cached.
+Loader: TypeAlias = Callable[[list[bytes]], Awaitable[dict[bytes, Any]]]
 
 # Distinguishes a process from an ancestor that has ended, and whose id it has got.
 _forks_count = 0
@@ -105,6 +108,9 @@ class Runtime(Protocol):
 
     def spawn_reload(self, work: Coroutine[Any, Any, None]) -> bool:
         """Like `spawn`, with the context variables of the caller."""
+
+    def spawn_load(self, work: Coroutine[Any, Any, None]) -> bool:
+        """Like `spawn_reload`, but neither `stop` nor the end of the program waits for it."""
 
     async def stop(self, timeout: float) -> None:
         """Waits for shielded work and reloads, and then cancels all tasks."""

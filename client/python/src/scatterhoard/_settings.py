@@ -3,14 +3,17 @@
 import math
 import random
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from types import EllipsisType
-from typing import TypeAlias, TypedDict, get_args
+from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict, get_args
 
 from ._address import Address
 from ._codec import CodecName, CustomCodec
 from ._format import Compression, is_marker, stamped
+
+if TYPE_CHECKING:
+    from ._telemetry import Spans
 
 Seconds: TypeAlias = float | timedelta
 # None: no deadline. `...`: the setting of the cache.
@@ -59,6 +62,24 @@ class Options(TypedDict, total=False):
     compression: Compression
     """Compression of values from 2 KiB. "none" leaves it to the nodes, whose dictionary needs plain values. A cache
     reads values with any compression. Default: "zstd"."""
+    extra_rows: bool
+    """The loaders of many keys return more rows than were requested on purpose. So the keys that they leave out are
+    still cached as None. Default: False."""
+    refreshes_max: int
+    """Number of periodic refreshes that may run at once. Default: 4."""
+    metrics: bool
+    """Exports the statistics through the global meter provider of OpenTelemetry. Default: False."""
+    spans: bool
+    """Creates spans for loads and requests, with the global tracer provider of OpenTelemetry. Default: False."""
+    span_keys: bool
+    """Adds the key to each span, or the first of several, and to the warning of `verify`. Default: False."""
+    verify: float
+    """Share of the hits, from 0 to 1, whose loader also runs in the background, to find values that differ from their
+    source. Only for loaders without side effects, which use nothing of their caller. Default: 0."""
+    verify_delay: Seconds
+    """A difference counts if the same entry is still cached after this time. Default: 5."""
+    verify_concurrency: int
+    """Number of verifying loaders that may run at once. Further samples are skipped. Default: 2."""
 
 
 @dataclass(frozen=True)
@@ -80,6 +101,12 @@ class Lifetime:
     """None: the default, which depends on `ttl`."""
     jitter: float
     tags: Sequence[bytes]
+    period: float | None = None
+    """That of a periodic refresh. It is a soft deadline without jitter."""
+
+    def __setstate__(self, state: list[Any]) -> None:
+        """The pickle of an earlier release has fewer fields."""
+        Lifetime.__init__(self, *state)
 
     def arguments(self, stored: bytes | None) -> list[bytes]:
         """Returns the value and the options for `HOARD.SET` and `HOARD.FILL`. None is a missing value."""
@@ -87,14 +114,15 @@ class Lifetime:
         factor = 1 - self.jitter * random.random()
         if stored is None:
             seconds = self.not_found_ttl or min(NOT_FOUND_SECONDS, self.ttl or math.inf)
-            arguments = [b"", b"NEGATIVE", b"PX", milliseconds(seconds * factor)]
+            arguments = [b"", b"NEGATIVE", b"PX", milliseconds(min(seconds * factor, self.period or math.inf))]
         else:
             arguments = [stored]
             if self.ttl is not None:
                 arguments += b"PX", milliseconds(self.ttl * factor)
-            if self.soft_ttl is not None and (self.ttl is None or self.soft_ttl < self.ttl):
+            soft = self.period or (None if self.soft_ttl is None else self.soft_ttl * factor)
+            if soft is not None and (self.ttl is None or soft < self.ttl * factor):
                 arguments[0] = stored if is_marker(stored) else stamped(stored, self.tags)
-                arguments += b"SOFT", milliseconds(self.soft_ttl * factor)
+                arguments += b"SOFT", milliseconds(soft)
         if self.tags:
             arguments += b"TAGS", b"%d" % len(self.tags), *self.tags
         return arguments
@@ -127,6 +155,19 @@ class Settings:
         """False: a call fails as soon as no address accepts a connection."""
         self.degraded_loads_max = _count("degraded_loads_max", options.get("degraded_loads_max", 16), 1)
         self.pending_max = _count("pending_invalidations_max", options.get("pending_invalidations_max", 1 << 16), 0)
+        self.extra_rows = _flag("extra_rows", options.get("extra_rows", False))
+        self.refreshes_max = _count("refreshes_max", options.get("refreshes_max", 4), 1)
+        self.verify = _share("verify", options.get("verify", 0))
+        self.verify_delay = _seconds("verify_delay", options.get("verify_delay", 5))
+        self.verify_concurrency = _count("verify_concurrency", options.get("verify_concurrency", 2), 1)
+        self.metrics = _flag("metrics", options.get("metrics", False))
+        self.span_keys = _flag("span_keys", options.get("span_keys", False))
+        self.spans: Spans | None = None
+        if (has_spans := _flag("spans", options.get("spans", False))) or self.metrics:
+            # Also for metrics, so that a missing package fails the constructor.
+            from . import _telemetry
+
+            self.spans = _telemetry.Spans({"scatterhoard.cache": name}, has_keys=self.span_keys) if has_spans else None
         self._default = Lifetime(
             ttl=_deadline("ttl", options.get("ttl", 600), None),
             soft_ttl=_deadline("soft_ttl", options.get("soft_ttl"), None),
@@ -141,6 +182,10 @@ class Settings:
         if self.max_staleness < 0.004:
             raise ValueError("max_staleness must be at least 0.004 seconds")
 
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """The pickle of an earlier release lacks some options."""
+        vars(self).update(vars(Settings("memory://", "defaults", {})) | state)
+
     def lifetime(self, ttl: Ttl, soft_ttl: Ttl, tags: Tags) -> Lifetime:
         default = self._default
         if ttl is ... and soft_ttl is ... and tags == ():
@@ -150,6 +195,11 @@ class Settings:
             raise ValueError(f"a value has at most {TAGS_COUNT_MAX} tags, not {len(encoded)}")
         hard, soft = _deadline("ttl", ttl, default.ttl), _deadline("soft_ttl", soft_ttl, default.soft_ttl)
         return Lifetime(hard, soft, default.not_found_ttl, default.jitter, encoded)
+
+    def refreshed_lifetime(self, period: float, ttl: Ttl, tags: Tags) -> Lifetime:
+        if ttl is ... and self._default.ttl is not None:
+            ttl = max(self._default.ttl, 2 * period)
+        return replace(self.lifetime(ttl, None, tags), period=period)
 
 
 def check_options(given: Iterable[str], known: Sequence[str]) -> None:
@@ -185,13 +235,19 @@ def _seconds(name: str, time: Seconds) -> float:
 def _deadline(name: str, time: Ttl, default: float | None) -> float | None:
     if isinstance(time, EllipsisType):
         return default
-    return None if time is None else _seconds(name, time)
+    return None if time is None or time == math.inf else _seconds(name, time)
 
 
 def _count(name: str, count: int, count_min: int) -> int:
     if not isinstance(count, int) or count < count_min:
         raise ValueError(f"{name} must be an integer of at least {count_min}, not {count!r}")
     return count
+
+
+def _share(name: str, share: float) -> float:
+    if not isinstance(share, int | float) or not 0 <= share <= 1:
+        raise ValueError(f"{name} must be a number from 0 to 1, not {share!r}")
+    return share
 
 
 def _compression(choice: Compression) -> Compression:

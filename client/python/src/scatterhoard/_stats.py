@@ -3,8 +3,17 @@
 from dataclasses import dataclass
 
 
+class VerifyStats:
+    """These are no fields of `Stats`, because programs depend on the length of `astuple(stats)`."""
+
+    verifications: int = 0
+    """Hits that were compared with the result of their loader. These loads are not in `loads`."""
+    mismatches: int = 0
+    """Those that differed, and were still cached after `verify_delay`."""
+
+
 @dataclass(slots=True)
-class Stats:
+class Stats(VerifyStats):
     """Counts of one cache in this process. Each key that is read is a near hit, a cluster hit or a miss."""
 
     near_hits: int = 0

@@ -253,6 +253,12 @@ class Tasks:
         _keep(self.scope.create_task(_await(lambda: run(work))), self._promised)
         return True
 
+    def spawn_load(self, work: Coroutine[Any, Any, None]) -> bool:
+        task = _keep(self.scope.create_task(_await(lambda: run(work))), self._jobs)
+        # It may be cancelled before it starts.
+        task.add_done_callback(lambda _: work.close())
+        return True
+
     async def stop(self, timeout: float) -> None:
         if promised := self._promised - {asyncio.current_task()}:
             await _is_in_time(asyncio.wait(promised), timeout)

@@ -29,7 +29,7 @@ _tracer = trace.get_tracer("scatterhoard")
 
 @functools.cache
 def counter(name: str, description: str) -> metrics.Counter:
-    """The name is that in Prometheus, without `_total`."""
+    """For Prometheus, exporters replace the dots of the name, and append `_total`."""
     return meter.create_counter(name, description=description)
 
 

@@ -261,6 +261,10 @@ class Threads:
         self._reloads.add(thread)
         return _start(work, thread.start)
 
+    def spawn_load(self, work: Coroutine[Any, Any, None]) -> bool:
+        context = contextvars.copy_context()
+        return _start(work, lambda: _thread.start_new_thread(context.run, (run, work)))
+
     async def stop(self, timeout: float) -> None:
         deadline = monotonic() + timeout
         for thread in self._reloads.copy():

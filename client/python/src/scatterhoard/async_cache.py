@@ -11,8 +11,10 @@ from ._codec import Codec, CodecName, CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
 from ._loading import Core
+from ._refresh import Refresh
 from ._settings import Options, Tags, Ttl, encode_tags
 from ._tasks import Tasks, run
+from ._verify import chance
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -49,6 +51,9 @@ class AsyncCache(BaseCache[V]):
         value: V | None = self._get_near(name, self._codec)
         return (await self._core().get([name], self._codec)).get(name) if value is ... else value
 
+    async def exists(self, key: Key) -> bool:
+        return await self.get(key) is not None
+
     async def get_many(self, keys: Iterable[K]) -> dict[K, V]:
         batch, core = Batch(self, keys), self._core()
         values = core.get_near_many(batch.names, self._codec)
@@ -64,6 +69,20 @@ class AsyncCache(BaseCache[V]):
         if value is ...:
             lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
             value = (await self._run(self._core().get_or_load([name], load_one(loader), self._codec, lifetime)))[name]
+        elif self._verify and chance() < self._verify:
+            self._core().verify_near([name], load_one(loader), self._codec)
+        return value
+
+    async def get_or_load_refreshed(
+        self, key: Key, refresh: Refresh, loader: Callable[[], Awaitable[R]], *, ttl: Ttl = ..., tags: Tags = ()
+    ) -> R:
+        name, core = self._prefix + encode_key(key), self._core()
+        lifetime = self._register(core, name, refresh, loader, ttl, tags)
+        value: R = core.get_near(name, self._codec)
+        if value is ...:
+            value = (await self._run(core.get_or_load([name], load_one(loader), self._codec, lifetime)))[name]
+        elif self._verify and chance() < self._verify:
+            core.verify_near([name], load_one(loader), self._codec)
         return value
 
     async def get_or_load_many(
@@ -79,6 +98,8 @@ class AsyncCache(BaseCache[V]):
         load = batch.loader(loader)
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
         values = core.get_near_many(batch.names, self._codec)
+        if self._verify and chance() < self._verify:
+            core.verify_near(values, load, self._codec)
         if missing := [name for name in batch.names if name not in values]:
             values |= await self._run(core.get_or_load(missing, load, self._codec, lifetime))
         return batch.by_key(values)
@@ -154,6 +175,8 @@ class AsyncCache(BaseCache[V]):
                 if value is ...:
                     load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
                     return (await self._run(self._core().get_or_load([name], load, codec, lifetime)))[name]
+                if self._verify and chance() < self._verify:
+                    self._core().verify_near([name], decoration.loader(args, kwargs), codec)
                 return value
 
             return cast("CachedFunction[P, Async[R], Async[bool]]", decoration.complete(call, self._delete))

@@ -12,8 +12,10 @@ from ._functions import CachedFunction
 from ._keys import Key, encode_key
 from ._loading import Core
 from ._near import Bypass
+from ._refresh import Refresh
 from ._settings import Options, Tags, Ttl, encode_tags
 from ._threads import Threads, depth, run
+from ._verify import chance
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -69,6 +71,10 @@ class Cache(BaseCache[V]):
         value: V | None = self._last_core.get_near(name, self._codec)
         return run(self._core().get([name], self._codec)).get(name) if value is ... else value
 
+    def exists(self, key: Key) -> bool:
+        """Returns true if `get` returns a value."""
+        return self.get(key) is not None
+
     def get_many(self, keys: Iterable[K]) -> dict[K, V]:
         """Returns the keys that have a value."""
         batch, core = Batch(self, keys), self._core()
@@ -112,6 +118,28 @@ class Cache(BaseCache[V]):
         if value is ...:
             lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
             value = (run(self._core().get_or_load([name], load_one(loader), self._codec, lifetime)))[name]
+        elif self._verify and chance() < self._verify:
+            self._core().verify_near([name], load_one(loader), self._codec)
+        return value
+
+    def get_or_load_refreshed(
+        self, key: Key, refresh: Refresh, loader: Callable[[], R], *, ttl: Ttl = ..., tags: Tags = ()
+    ) -> R:
+        """Like `get_or_load`, and from now on reloads the key once per period, as long as this process reads it. One
+        process of the cluster does so. While the key is registered, refreshes keep the loader and the period of the
+        first call.
+
+        Refreshes run in the background, with the context variables of that call. So the loader must use nothing else
+        of its caller, and no variable that changes later, such as that of a loop. A failed refresh is logged, and
+        repeated in the next period. Without `ttl`, the time to live is at least two periods.
+        """
+        name, core = self._prefix + encode_key(key), self._core()
+        lifetime = self._register(core, name, refresh, loader, ttl, tags)
+        value: R = core.get_near(name, self._codec)
+        if value is ...:
+            value = run(core.get_or_load([name], load_one(loader), self._codec, lifetime))[name]
+        elif self._verify and chance() < self._verify:
+            core.verify_near([name], load_one(loader), self._codec)
         return value
 
     def get_or_load_many(
@@ -127,12 +155,15 @@ class Cache(BaseCache[V]):
         reaches only the callers that have asked for all those keys; the others load again.
 
         If the loader also returns keys that were not requested, such as "alice" for "Alice", those that it leaves out
-        are not cached. A loader that returns more rows on purpose can map the missing keys to None.
+        are not cached. A loader that returns more rows on purpose can map the missing keys to None, or its cache can
+        have `extra_rows=True`.
         """
         batch, core = Batch(self, keys), self._core()
         load = batch.loader(loader)
         lifetime = self._settings.lifetime(ttl, soft_ttl, tags)
         values = core.get_near_many(batch.names, self._codec)
+        if self._verify and chance() < self._verify:
+            core.verify_near(values, load, self._codec)
         values |= run(
             core.get_or_load([name for name in batch.names if name not in values], load, self._codec, lifetime)
         )
@@ -232,6 +263,8 @@ class Cache(BaseCache[V]):
                 if value is ...:
                     load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
                     return (run(self._core().get_or_load([name], load, codec, lifetime)))[name]
+                if self._verify and chance() < self._verify:
+                    self._core().verify_near([name], decoration.loader(args, kwargs), codec)
                 return value
 
             return cast("CachedFunction[P, R, bool]", decoration.complete(call, self._delete))
@@ -240,7 +273,8 @@ class Cache(BaseCache[V]):
 
     def close(self) -> None:
         """Closes the connection, unless other caches use it; a later call opens another. Raises `InDoubt` if
-        invalidations remain unconfirmed. It first waits for the loaders in the background."""
+        invalidations remain unconfirmed. It ends periodic refreshes, and first waits for the reloads in the background.
+        """
         cores = self._state().cores
         with contextlib.ExitStack() as closing:
             # A signal handler leaves the core of the interrupted call open.

@@ -38,6 +38,7 @@ from ._scripts import INCREMENT
 from ._settings import Lifetime, Options, check_options, milliseconds
 from ._stats import Stats
 from ._threads import caller, run
+from ._verify import chance
 from .cache import Cache
 from .errors import Error, PermissionDenied, Refused, Unavailable
 
@@ -151,7 +152,13 @@ class ScatterhoardCache(BaseCache):
         value = self._cache._last_core.get_near(name, self._codec)
         if value is ...:
             load = load_one(default if callable(default) else lambda: default)
-            return run(self._core.get_or_load([name], load, self._codec, lifetime, prefers_stored=True))[name]
+            # A constant is a first value, and no source.
+            work = self._core.get_or_load(
+                [name], load, self._codec, lifetime, prefers_stored=True, is_verifiable=callable(default)
+            )
+            return run(work)[name]
+        if self._cache._verify and callable(default) and chance() < self._cache._verify:
+            self._core.verify_near([name], load_one(default), self._codec)
         return value
 
     # `Any`, here and below, lets a subclass keep the signatures of Django, which return None.
