@@ -146,7 +146,7 @@ export class Levels {
     const lookup = this.parse(reply);
     if (lookup.kind === "hit") this.unstorable.forget(name);
     if (lookup.kind !== "hit" || this.invalidations.hides(name)) this.near?.remove(name);
-    else this.near?.put(name, lookup, sentAt + lookup.usableMs);
+    else this.near?.put(name, lookup.template, sentAt + lookup.usableMs, lookup);
     return lookup;
   }
 

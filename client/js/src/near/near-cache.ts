@@ -62,7 +62,7 @@ export class NearCache {
   }
 
   /** Must be called while the reply is processed, before any later push. */
-  put(name: string, { template, isStale }: Pick<Entry, "template" | "isStale">, expiresAt: number): void {
+  put(name: string, template: Template, expiresAt: number, { isStale = false } = {}): void {
     this.remove(name);
     const proof = this.tracking.proofOf(name);
     const bytes = ENTRY_BYTES + name.length + memoryOf(template);
