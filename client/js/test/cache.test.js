@@ -225,3 +225,54 @@ test("writes that are not awaited queue up to a limit", async () => {
     assert.equal(results.map((it) => it.reason?.name ?? "stored").join(), "stored,stored,stored,NotDone,NotDone");
   }
 });
+
+test("a second function with the same name causes a warning, even if only its closure differs", () => {
+  const cache = open("memory://");
+  const [user, order] = ["user", "order"].map((table) => (id) => `${table} ${id}`);
+  for (const name of ["byId", "byId", "other"]) cache.cached(name, user);
+  assert.deepEqual(cache.warnings, []);
+  cache.cached("byId", order);
+  assert.match(cache.warnings.join(), /two functions are named byId/);
+});
+
+test("surplus arguments cause a warning, but optional ones do not", async () => {
+  async function warns(call, ...definition) {
+    const cache = open("memory://");
+    await Promise.all(call(cache.cached("f", ...definition)));
+    return /surplus/.test(cache.warnings.join());
+  }
+  function count() {
+    return arguments.length;
+  }
+  const variadic = [(id, page = 1) => page, (...ids) => ids, count, count.bind(null)];
+  for (const original of [(id) => id, ...variadic]) {
+    assert.equal(await warns((f) => [17].map(f), original), true);
+    assert.equal(await warns((f) => Array.from([17], f), original), !variadic.includes(original));
+    assert.equal(await warns((f) => [f(17, undefined)], original), false);
+    assert.equal(await warns((f) => [17].map(f), original, { key: (id) => id }), false);
+  }
+});
+
+test("with sortKeys, only the order of properties, maps and sets does not count", async () => {
+  const cache = open("memory://");
+  const cached = cache.cached("f", () => cache.stats().loads, { sortKeys: true });
+  const shapesOf = (pairs) => [Object.fromEntries(pairs), new Map(pairs), new Set(pairs), pairs];
+  const results = [];
+  for (const where of [Object.entries({ a: 1, b: 2 }), Object.entries({ b: 2, a: 1 })].flatMap(shapesOf)) {
+    results.push(await cached({ where }));
+  }
+  assert.deepEqual(results, [1, 2, 3, 4, 1, 2, 3, 5]);
+  assert.equal(await cached.invalidate({ where: { b: 2, a: 1 } }), true);
+});
+
+test("with nullIsNotFound, null has the lifetime of a missing value, and stays null", async () => {
+  for (const nullIsNotFound of [false, true]) {
+    const cache = open(node.url, { nullIsNotFound, ttlMs: Infinity, notFoundTtlMs: 3_600_000 });
+    for (const [key, value] of [null, [null], 0].entries()) {
+      for (const loader of [() => value, never]) assert.deepEqual(await cache.getOrLoad(key, loader), value);
+      const isFound = value !== null || !nullIsNotFound;
+      assert.equal((await node.ask("TTL", `${cache.name}:${key}`)) === -1, isFound);
+      assert.equal(await cache.exists(key), isFound);
+    }
+  }
+});

@@ -4,8 +4,9 @@ import { createCache } from "cache-manager";
 import { Keyv as Keyv5 } from "keyv";
 import { Keyv as Keyv6 } from "keyv6";
 import { KeyvScatterhoard, Unavailable } from "scatterhoard";
+import { Client } from "../dist/esm/connection/client.js";
 import { never } from "./support/caches.js";
-import { Node, PATIENCE_MS, Relay, until } from "./support/servers.js";
+import { Node, PATIENCE_MS, PORT, Relay, until } from "./support/servers.js";
 
 const node = await new Node(0).ready();
 const relay = new Relay(5, node);
@@ -64,4 +65,36 @@ test("a value that could not be replaced is removed after the outage", async () 
   );
   relay.heal();
   await until(async () => !(await direct.has("key")));
+});
+
+test("a time to live may be numeric text, and any other causes a warning", async () => {
+  const warnings = [];
+  const keyv = new Keyv5({ store: storeOf("text", { onWarning: (it) => warnings.push(it) }) });
+  async function secondsOf(ttl) {
+    await keyv.set("key", 1, ttl);
+    return node.ask("TTL", (await node.ask("KEYS", "text:*"))[0]);
+  }
+  for (const ttl of ["3600000", " 3.6e6\n", 3_600_000n]) assert.equal(Math.round((await secondsOf(ttl)) / 3600), 1);
+  assert.deepEqual([await secondsOf("0"), await secondsOf(null), warnings], [-1, -1, []]);
+  for (const ttl of ["1h", "", { ttl: 5 }, NaN]) {
+    await secondsOf(ttl);
+    assert.match(warnings.pop(), /not a number of milliseconds/);
+  }
+});
+
+test("a wrong port or password causes one warning", async () => {
+  for (const urls of [`redis://127.0.0.1:${PORT}`, node.url.replace("//", "//nobody:secret@")]) {
+    const warnings = [];
+    const store = storeOf("wrong", { urls, onWarning: (it) => warnings.push(it) });
+    assert.equal(await createCache({ stores: [new Keyv5({ store })] }).wrap("key", () => 1), 1);
+    assert.equal(warnings.length, 1);
+    assert.match(warnings[0], /nothing is cached(?!.*secret)/);
+  }
+});
+
+test("each call of the store waits for one timeout", async (t) => {
+  const { mock } = t.mock.method(Client.prototype, "send");
+  const store = storeOf("patience");
+  for (const method of ["get", "set", "delete", "clear"]) await store[method]("key", 1);
+  assert.equal(Math.max(...mock.calls.map((it) => Math.round(it.arguments[1].timeoutMs))), PATIENCE_MS);
 });

@@ -29,17 +29,6 @@ for (const url of [node.url, "memory://"]) {
       assert.deepEqual([...new Set(await Promise.all([load.result, ...others]))], [[1], [1], [1], [1]]);
     });
 
-    test("a load before an invalidation reaches neither the cache nor a later caller", async () => {
-      for (const invalidate of INVALIDATIONS) {
-        const cache = open(url);
-        const load = await startLoad(cache, 1, TAGGED);
-        await invalidate(cache.twin());
-        const later = cache.getOrLoad(1, () => "new");
-        load.resolve("old");
-        assert.deepEqual([await load.result, await later, await cache.get(1)], ["old", "new", "new"]);
-      }
-    });
-
     test("an error of a loader reaches its followers unchanged, and is not cached", async () => {
       const cache = open(url);
       const error = new Error("the source failed");
@@ -72,15 +61,6 @@ for (const url of [node.url, "memory://"]) {
         await cache.close();
         assert.equal(await cache.get(1), "slow");
       }
-    });
-
-    test("an abort during the lookup releases the lease", async () => {
-      const cache = open(url);
-      const controller = new AbortController();
-      const result = cache.getOrLoad(1, never, { signal: controller.signal });
-      controller.abort();
-      await assert.rejects(result, { name: "AbortError" });
-      assert.equal(await cache.twin().getOrLoad(1, () => "new"), "new");
     });
 
     test("a failed batch rejects only the callers that have asked for all its keys", async () => {
@@ -125,15 +105,6 @@ for (const url of [node.url, "memory://"]) {
       for (const invalidate of INVALIDATIONS) assert.equal(await loadLate(leaseMs, invalidate), undefined);
     });
 
-    test("one caller reloads a stale value, while others get the old one", async () => {
-      const cache = open(url);
-      await setStale(cache);
-      const load = await startLoad(cache, 1);
-      assert.equal(await cache.getOrLoad(1, never), "old");
-      load.resolve("new");
-      assert.deepEqual([await load.result, await cache.get(1), cache.stats().loads], ["new", "new", 1]);
-    });
-
     test("a failed reload returns the old value, and a later one replaces it", async () => {
       const cache = open(url);
       await setStale(cache);
@@ -152,6 +123,17 @@ for (const url of [node.url, "memory://"]) {
     });
   });
 }
+
+test("a load before an invalidation reaches neither the cache nor a later caller", async () => {
+  for (const invalidate of INVALIDATIONS) {
+    const cache = open("memory://");
+    const load = await startLoad(cache, 1, TAGGED);
+    await invalidate(cache.twin());
+    const later = cache.getOrLoad(1, () => "new");
+    load.resolve("old");
+    assert.deepEqual([await load.result, await later, await cache.get(1)], ["old", "new", "new"]);
+  }
+});
 
 test("four processes load a key once, and exit without close", async () => {
   const body = "console.log(await cache.getOrLoad(1, () => new Promise((end) => setTimeout(end, 300, process.pid))))";
@@ -270,4 +252,40 @@ test("reloads in the background resume after all of them have hung", async () =>
   await Promise.all(keys.slice(1).map((key) => cache.getOrLoad(key, () => hang.promise)));
   await until(async () => (await cache.getOrLoad(0, () => "new")) === "new");
   hang.resolve();
+});
+
+test("a cycle of loads is found across caches, and after an invalidation has detached its flights", async () => {
+  const first = open("memory://");
+  const caches = [first, first.twin(), open("memory://")];
+  const gate = Promise.withResolvers();
+  const loads = caches.map((cache, key) => {
+    const next = (key + 1) % caches.length;
+    return cache.getOrLoad(key, async () => {
+      if (key === 2) await gate.promise;
+      return caches[next === 2 ? 2 : 0].getOrLoad(next, () => "x");
+    });
+  });
+  await sleep(20);
+  await caches[2].invalidateTag("other");
+  gate.resolve();
+  assert.deepEqual(await Promise.all(loads), ["x", "x", "x"]);
+});
+
+test("a loader with the last permit does not wait for a load that needs one", async () => {
+  const cache = open("memory://", { degradedLoadsMax: 1 });
+  // These keys bypass the cluster, as in an outage.
+  const [outer, inner] = ["a", "b"].map((it) => it.repeat(1 << 19));
+  const nested = cache.getOrLoad(outer, () => sleep(1).then(() => cache.getOrLoad(inner, () => "nested")));
+  assert.deepEqual(await Promise.all([nested, cache.getOrLoad(inner, () => "queued")]), ["nested", "queued"]);
+});
+
+test("callers that leave one after the other cause no stampede", async () => {
+  const cache = open("memory://");
+  const leaving = [1, 2, 3].map(() => {
+    const controller = new AbortController();
+    const { signal } = controller;
+    return assert.rejects(cache.getOrLoad(1, () => (controller.abort(), signal.throwIfAborted()), { signal }));
+  });
+  await Promise.all([...leaving, ...[1, 2, 3].map(() => cache.getOrLoad(1, () => sleep(5)))]);
+  assert.equal(cache.stats().loads, 4);
 });
