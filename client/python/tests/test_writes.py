@@ -11,6 +11,7 @@ from decimal import Decimal
 from uuid import UUID
 
 import pytest
+import telemetry
 from conftest import Blocking
 from databases import Sqlite, working
 from loads import in_thread
@@ -374,3 +375,34 @@ def test_the_example_of_the_manual_runs(database, node):
     program = example("scatterhoard.Table", node.url(2), database.queue)
     exec(program, {})
     assert database.execute("SELECT id, likes, title FROM posts") == [(17, 1, "Tea")]
+
+
+@pytest.mark.parametrize("kind", [Writes, AsyncWrites])
+def test_metrics_and_spans_have_each_outcome_and_no_data(kind, node, relay, name, loop, pending_likes, monkeypatch):
+    writes = pickle.loads(pickle.dumps(kind(relay.url, name, timeout=PATIENCE, metrics=True, spans=True)))
+    writes = writes if kind is Writes else Blocking(writes, loop)
+    with telemetry.tracer.start_as_current_span("view") as view:
+        writes.add(POST, "likes")
+    with pytest.raises(scatterhoard.Refused):
+        writes.push(POST, "likes", "secret")
+    with pytest.raises(scatterhoard.NotWritten):
+        writes.wait_until_written(0.01)
+    real = scatterhoard._queue.monotonic
+    monkeypatch.setattr("scatterhoard._queue.monotonic", lambda: real() + 30 * (relay.requests.count(b"HELLO") == 1))
+    lose_reply(relay, lambda: writes.add(POST, "likes"), lambda: pending_likes() == 2)
+    writes.load(POST, lambda _: (None, None))
+    Writes(node.url(), name, timeout=PATIENCE, spans=True, span_keys=True).delete(POST)
+
+    series, spans = telemetry.series(), telemetry.spans(name)
+    for outcome in "accepted", "failed", "in_doubt":
+        assert series[f'scatterhoard_queue_operations_total{{outcome="{outcome}",queue="{name}"}}'] == 1
+    assert series[f'scatterhoard_queue_write_duration_seconds_count{{queue="{name}"}}'] == 3
+    assert spans[0].parent.span_id == view.context.span_id
+    assert [tuple(map(it.attributes.get, ["db.operation.name", "error.type", "scatterhoard.key"])) for it in spans] == [
+        ("HOARD.WRITE", None, None),
+        ("HOARD.WRITE", "Refused", None),
+        ("HOARD.WRITTEN", "NotWritten", None),
+        ("HOARD.WRITE", "InDoubt", None),
+        *[("HOARD.ROW", None, None)] * 2,
+        ("HOARD.WRITE", None, 'posts:{"id":17}'),
+    ]

@@ -9,16 +9,18 @@ import functools
 import itertools
 import math
 import os
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ._channel import Channel, Request
 from ._clock import monotonic
 from ._cluster import PATIENT_TIMEOUTS, RETRY_SECONDS_MAX, RETRY_SECONDS_MIN
+from ._effects import apply
 from ._interruption import raise_interruption
 from ._link import Link
 from ._near import NearCache
 from ._operations import Write
+from ._queue_telemetry import Telemetry
 from ._resp import Command, NotMerged, Outdated, Reply, TimedOut
 from ._rows import Row, row_arguments
 from ._runtime import LoaderCall, Runtime, process_identity
@@ -52,12 +54,35 @@ class Loaded(NamedTuple):
     """As `decode_value` returns them."""
 
 
+class Selection:
+    """The result of a `select`."""
+
+    def __init__(self, result: Any) -> None:
+        selected, self.receipt = _selection(result)
+        self._columns = selected or {}
+        # No operation can name the others.
+        self._sent = {name: _encode_selected(it) for name, it in self._columns.items() if NAME.fullmatch(name)}
+        content = b",".join(b'"%b":%b' % (name.encode(), it) for name, it in self._sent.items())
+        self.json = b"null" if selected is None else b"{%b}" % content
+
+    def loaded(self, with_pending: bytes, later: Sequence[Write]) -> Loaded | None:
+        combined = None if with_pending == b"null" else split_object(with_pending)
+        for write in later:
+            combined = apply(write, combined)
+        if combined is None:
+            return None
+        unchanged = {name: it for name, it in self._columns.items() if combined.get(name) == self._sent.get(name)}
+        changed = {name: decode_value(it) for name, it in combined.items() if name not in unchanged}
+        return Loaded(self._columns, unchanged, changed)
+
+
 # By process, and not by object or event loop, which a program may create for each request.
 _idle_senders: dict[tuple[int, int], list[Sender]] = {}
 
 
 class Queue:
-    def __init__(self, name: bytes, route: Route, runtime: Runtime) -> None:
+    def __init__(self, name: bytes, route: Route, runtime: Runtime, telemetry: Telemetry) -> None:
+        self._telemetry = telemetry
         self._name = name
         self._route = route
         self._runtime = runtime
@@ -89,30 +114,24 @@ class Queue:
             left = min(max(deadline - monotonic(), 0), WAIT_SECONDS_MAX)
             return channel.block((b"HOARD.WRITTEN", self._name, milliseconds(left)), left)
 
-        reply = await self._retry(attempt, lambda it: deadline if isinstance(it, Unavailable | TimedOut) else None)
-        if isinstance(reply, Unavailable | TimedOut):
-            raise NotWritten(str(reply))
-        if count := _result(reply):
+        async def wait() -> Reply:
+            reply = await self._retry(attempt, lambda it: deadline if isinstance(it, Unavailable | TimedOut) else None)
+            return NotWritten(str(reply)) if isinstance(reply, Unavailable | TimedOut) else reply
+
+        if count := _result(await self._telemetry.request(b"HOARD.WRITTEN", (), wait())):
             raise DeadLetters(count)
 
-    async def load(self, row: Row, select: Callable[[str], Any]) -> Loaded | None:
-        command = b"HOARD.ROW", self._name, *row_arguments(row)
-        bucket = _result(await self._read(command)).decode()
+    async def bucket_of(self, row: Command) -> str:
+        return str(_result(await self._read((b"HOARD.ROW", self._name, *row))), "ascii")
+
+    async def load(self, row: Row, select: Callable[[str], Any], later: Sequence[Write] = ()) -> Loaded | None:
+        """`later`: operations of the row that are not sent yet."""
+        bucket = await self.bucket_of(name := row_arguments(row))
         for _ in range(LOAD_ATTEMPTS_MAX):
-            selected, receipt = _selection(await LoaderCall(functools.partial(select, bucket)))
-            columns = selected or {}
-            # No operation can name the others.
-            sent = {name: _encode_selected(it) for name, it in columns.items() if NAME.fullmatch(name)}
-            content = b"{%b}" % b",".join(b'"%b":%b' % (name.encode(), it) for name, it in sent.items())
-            reply = await self._read((*command, b"%d" % receipt, b"null" if selected is None else content))
-            if isinstance(reply, Outdated):
-                continue
-            if _result(reply) == b"null":
-                return None
-            combined = split_object(reply)
-            unchanged = {name: it for name, it in columns.items() if combined.get(name) == sent.get(name)}
-            changed = {name: decode_value(it) for name, it in combined.items() if name not in unchanged}
-            return Loaded(columns, unchanged, changed)
+            selection = Selection(await LoaderCall(functools.partial(select, bucket)))
+            reply = await self._read((b"HOARD.ROW", self._name, *name, b"%d" % selection.receipt, selection.json))
+            if not isinstance(reply, Outdated):
+                return selection.loaded(_result(reply), later)
         raise NotDone(f"the receipt of {bucket} stays outdated: select it from the primary, outside a transaction")
 
     async def close(self) -> None:
@@ -160,7 +179,8 @@ class Queue:
         async def attempt() -> Reply:
             return (await self._link.channel.exchange(Request([command]), deadline))[0]
 
-        reply = await self._retry(attempt, lambda it: deadline if isinstance(it, Unavailable) else None)
+        reading = self._retry(attempt, lambda it: deadline if isinstance(it, Unavailable) else None)
+        reply = await self._telemetry.request(command[0], command[2:], reading)
         return NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
 
     async def _retry(self, attempt: Callable[[], Awaitable[Reply]], until: Callable[[Reply], float | None]) -> Reply:

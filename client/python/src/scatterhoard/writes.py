@@ -10,8 +10,11 @@ from typing import Any, Self, TypeAlias
 from . import _tasks
 from ._address import Address
 from ._interruption import raise_interruption
+from ._memory_queue import MemoryQueue
+from ._memory_queue import RecordedWrite as RecordedWrite
 from ._operations import Operation, Operations, Write, encode
 from ._queue import Loaded, Queue
+from ._queue_telemetry import Telemetry
 from ._rows import Row, convert, key_type
 from ._runtime import Runtime, process_identity
 from ._settings import Route, Seconds, _seconds
@@ -23,11 +26,28 @@ Selected: TypeAlias = tuple[Mapping[str, Any] | None, int | None]
 
 
 class _Client:
-    def __init__(self, urls: str | Sequence[str], queue: str = "default", *, timeout: Seconds = 1) -> None:
+    # For objects that an earlier release has pickled.
+    _is_memory = False
+    _telemetry = Telemetry("", metrics=False, spans=False, span_keys=False)
+
+    def __init__(
+        self,
+        urls: str | Sequence[str],
+        queue: str = "default",
+        *,
+        timeout: Seconds = 1,
+        metrics: bool = False,
+        spans: bool = False,
+        span_keys: bool = False,
+    ) -> None:
         addresses = [Address.parse(url) for url in ([urls] if isinstance(urls, str) else urls)]
         if len({address.database for address in addresses}) != 1:
             raise ValueError("a queue needs at least one address, and the same database in all")
+        self._is_memory = any(address.is_memory for address in addresses)
+        if self._is_memory and len(addresses) > 1:
+            raise ValueError("memory:// must be the only URL of a queue")
         self._name = encode_name(queue)
+        self._telemetry = Telemetry(queue, metrics=metrics, spans=spans, span_keys=span_keys)
         self._route = Route(addresses, _seconds("timeout", timeout), is_tracked=False)
         # A child keeps those of its parent untouched: closing them could disturb the parent's sockets.
         self._queues_by_process: dict[tuple[int, int], dict[Any, Queue]] = {}
@@ -38,20 +58,30 @@ class _Client:
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._name.decode()}>"
 
+    def take_recorded(self) -> list[RecordedWrite]:
+        """Returns the operations that a queue at `memory://` has got in this process, in order, and forgets them."""
+        if not self._is_memory:
+            raise ValueError("only a queue with the URL memory:// records its operations")
+        return MemoryQueue(self._name, self._route.addresses[0]).take()
+
     def _queues(self) -> dict[Any, Queue]:
         """By the scope of their runtime."""
         return self._queues_by_process.setdefault(process_identity(), {})
 
-    def _add_queue(self, runtime: Runtime) -> Queue:
-        return self._queues().setdefault(runtime.scope, Queue(self._name, self._route, runtime))
+    def _add_queue(self, runtime: Runtime) -> Queue | MemoryQueue:
+        if self._is_memory:
+            return MemoryQueue(self._name, self._route.addresses[0])
+        return self._queues().setdefault(runtime.scope, Queue(self._name, self._route, runtime, self._telemetry))
 
 
 class Writes(_Client, Operations[Row, None]):
-    """A queue of operations on rows. `urls` and `timeout` are as for `Cache`; it works in all threads and after `fork`.
+    """A queue of operations on rows. `urls` and the options are as for `Cache`. It works in threads and after `fork`.
 
     An operation that returns is written exactly once, or becomes a dead letter. Operations on one row are written in
     the order of their returns. After `InDoubt`, which is raised after 30 seconds, or after an interruption, it is
     written once or never. After any other error, it is not written.
+
+    For tests, the URL `memory://` only records the operations: see `take_recorded`.
     """
 
     def wait_until_written(self, timeout: Seconds | None = 30) -> None:
@@ -86,9 +116,9 @@ class Writes(_Client, Operations[Row, None]):
         self._send(encode(row, operation))
 
     def _send(self, write: Write) -> None:
-        run(self._queue().write(write))
+        run(self._telemetry.write(write.row, self._queue().write(write)))
 
-    def _queue(self) -> Queue:
+    def _queue(self) -> Queue | MemoryQueue:
         return self._queues().get(depth.get()) or self._add_queue(Threads(depth.get()))
 
 
@@ -116,9 +146,9 @@ class AsyncWrites(_Client, Operations[Row, Coroutine[Any, Any, None]]):
         return self._send(encode(row, operation))
 
     async def _send(self, write: Write) -> None:
-        await self._queue().write(write)
+        await self._telemetry.write(write.row, self._queue().write(write))
 
-    def _queue(self) -> Queue:
+    def _queue(self) -> Queue | MemoryQueue:
         queues = self._queues()
         if queue := queues.get(asyncio.get_running_loop()):
             return queue
