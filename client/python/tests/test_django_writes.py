@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
+import functools
 from datetime import date, time, timedelta
 from decimal import Decimal
 from types import SimpleNamespace
+from unittest import mock
 from uuid import UUID
 
 import pytest
@@ -15,11 +17,14 @@ from django.core.exceptions import SynchronousOnlyOperation
 from django.db import connections, transaction
 from django.db.models import F
 from django.test import override_settings
+from django.test.utils import CaptureQueriesContext, setup_test_environment, teardown_test_environment
 from django.utils.functional import SimpleLazyObject
+from loads import in_thread
 from servers import PATIENCE, PORT
 from test_writes import NOON, example
 
-from scatterhoard import NotDone
+from scatterhoard import NotDone, Refused, _django_writes
+from scatterhoard._django_worker import databases_of
 from scatterhoard.django import AsyncWrites, Writes
 
 
@@ -43,8 +48,11 @@ def alias(request, node, tmp_path_factory):
 
 
 @pytest.fixture
-def writes(node, alias):
-    return Writes(node.url(2), f"django_{alias}", using=alias, timeout=PATIENCE)
+def writes(request, node, alias):
+    return Writes(getattr(request, "param", None) or node.url(2), f"django_{alias}", using=alias, timeout=PATIENCE)
+
+
+also_directly = pytest.mark.parametrize("writes", [None, "memory://"], indirect=True, ids=["worker", "direct"])
 
 
 @pytest.fixture
@@ -63,6 +71,7 @@ def written(writes, instance):
     return type(instance).objects.using(instance._state.db).values().get(pk=instance.pk)
 
 
+@also_directly
 def test_tables_columns_and_keys_are_those_of_the_model(writes, unwritten, alias, post):
     video = Video.objects.using(alias).create()
     draft = Draft.objects.using(alias).only("title").get(pk=video.pk)
@@ -78,6 +87,7 @@ def test_tables_columns_and_keys_are_those_of_the_model(writes, unwritten, alias
     assert written(writes, post.author)["fans"] == 2
 
 
+@also_directly
 def test_values_are_stored_and_loaded_as_django_does(writes, unwritten, alias, post):
     values = {"author": Author.objects.using(alias).create(), "title": "ü'%s", "seen": {"ü": 1, "a": [None]}}
     values |= {"tags": "text", "price": Decimal("19.90"), "at": NOON, "day": "2026-01-31", "hour": time(1, 2, 3, 4)}
@@ -90,6 +100,7 @@ def test_values_are_stored_and_loaded_as_django_does(writes, unwritten, alias, p
     assert Post.objects.using(alias).filter(**values).count() == 2
 
 
+@also_directly
 def test_operations_on_fields(writes, unwritten, alias, post):
     Post.objects.using(alias).filter(pk=post.pk).update(likes=9, price="1.25")
     expected = {"likes": 0, "price": Decimal("3.25"), "tags": ["P1DT00H00M00S"], "seen": {"a": 1}}
@@ -110,6 +121,7 @@ def test_operations_on_fields(writes, unwritten, alias, post):
         assert written(writes, offer) == writes.load(offer)
 
 
+@also_directly
 def test_a_counter_creates_its_row_with_the_defaults_of_the_model(writes, unwritten, alias, post):
     for queue in unwritten, writes:
         for key in [{"post": post, "day": date(2026, 1, 31)}, {"day": "2026-01-31", "post_id": str(post.pk)}] * 2:
@@ -121,6 +133,7 @@ def test_a_counter_creates_its_row_with_the_defaults_of_the_model(writes, unwrit
     assert (post.daily_set.get().views, post.author.hourly_set.get(at=NOON).views) == (4, 14)
 
 
+@also_directly
 def test_a_group_creates_linked_rows_and_an_update_restores_none(writes, alias):
     post = writes.row(Post, pk="-1")
     daily = writes.row(Daily, post=-1, day=date.max).with_group(post)
@@ -134,6 +147,7 @@ def test_a_group_creates_linked_rows_and_an_update_restores_none(writes, alias):
     writes.wait_until_written(PATIENCE)
     assert writes.load(daily) is None
     assert Post.objects.using(alias).values_list("title", "likes").get(pk=-1) == ("Tea", 3)
+    Post.objects.using(alias).filter(pk=-1).delete()
 
 
 def test_only_committed_writes_are_sent_with_the_values_of_the_call(unwritten, alias, post):
@@ -230,3 +244,178 @@ def test_an_instance_and_its_key_are_one_group(unwritten, post):
         author = unwritten.row(Author, pk=UUID(int=number))
         unwritten.set(row.with_group(author), "likes", number + 1)
         assert unwritten.load(row.with_group(UUID(int=number)))["likes"] == number + 1
+
+
+async def awaited(call):
+    await call
+
+
+def test_a_load_includes_the_open_transaction_on_request(unwritten, writes, node, name, alias, post, caplog):
+    _django_writes._warn_of_uncommitted.cache_clear()
+    other = AsyncWrites(node.url(2), name, using=alias, timeout=PATIENCE)
+    daily = unwritten.row(Daily, post=post, day=date.max)
+    unwritten.add(post, "likes", 2)
+    with transaction.atomic(alias):
+        unwritten.mul(post, "likes", 3)
+        async_to_sync(awaited)(other.push(post, "tags", "a"))
+        unwritten.add(daily.or_insert(), "views")
+        with transaction.atomic(alias):
+            unwritten.delete(post)
+            assert unwritten.load(post, uncommitted=True) is None
+            transaction.set_rollback(True, alias)
+        loaded = [async_to_sync(other.load)(it, uncommitted=True) for it in (post, daily)]
+        assert (loaded[0]["likes"], loaded[0]["tags"], loaded[1]["views"]) == (6, ["a"], 1)
+        assert writes.load(post, uncommitted=True)["likes"] == 0
+        assert unwritten.load(post, uncommitted=False)["likes"] == 2 and not caplog.text
+        assert unwritten.load(post) == unwritten.load(post) and caplog.text.count("uncommitted=True") == 1
+    assert loaded == [unwritten.load(it, uncommitted=True) for it in (post, daily)]
+
+
+def test_direct_writes_count_once_in_threads_and_end_with_a_rollback(alias, post):
+    writes = Writes("memory://", using=alias)
+    daily = writes.row(Daily, post=post, day=date.max).or_insert()
+
+    def view():
+        with contextlib.closing(connections[alias]):
+            for _ in range(5):
+                writes.add(daily, "views")
+
+    assert [it.exception(PATIENCE) for it in [in_thread(view) for _ in range(3)]] == [None] * 3
+    with transaction.atomic(alias):
+        with CaptureQueriesContext(connections[alias]) as queries:
+            async_to_sync(awaited)(AsyncWrites("memory://", using=alias).mul(daily, "views", 2))
+        assert (len(queries), post.daily_set.get().views) == (0, 30)
+        transaction.set_rollback(True, alias)
+    assert post.daily_set.get().views == 15
+
+
+@contextlib.contextmanager
+def as_in_a_test_runner():
+    setup_test_environment()
+    try:
+        yield
+    finally:
+        teardown_test_environment()
+
+
+def test_a_test_can_use_the_worker_of_its_own_database(writes, post):
+    with as_in_a_test_runner():
+        writes.add(post, "likes")
+        assert written(writes, post)["likes"] == writes.load(post)["likes"] == 1
+
+
+@pytest.mark.parametrize("is_test", [True, False])
+def test_a_copy_of_the_database_cannot_use_its_queue(writes, node, alias, post, is_test, tmp_path, monkeypatch):
+    """The copy has current receipts. Outside of tests, it stands for a database per tenant."""
+    connection, copy = connections[alias], str(tmp_path / "copy.db") if alias == "default" else f"copy_{is_test:d}"
+    writes.add(post, "likes")
+    writes.wait_until_written(PATIENCE)
+    receipts = execute(alias, "SELECT bucket, number FROM scatterhoard_batches")
+    if alias == "postgres":
+        execute(alias, f"CREATE DATABASE {copy}")
+    connection.close()
+    with monkeypatch.context() as patch, contextlib.closing(connection), contextlib.ExitStack() as stack:
+        stack.callback(databases_of.cache_clear)
+        patch.setitem(connection.settings_dict, "NAME", copy)
+        if is_test:
+            # Views are first imported after the runner has replaced the database.
+            databases_of.cache_clear()
+            stack.enter_context(as_in_a_test_runner())
+        late = Writes(node.url(2), f"django_{alias}", using=alias, timeout=PATIENCE)
+        for call in late.delete, late.load:
+            with pytest.raises(Refused, match="memory://"):
+                call(post)
+        execute(alias, "CREATE TABLE scatterhoard_batches (bucket TEXT, number BIGINT)")
+        connection.cursor().executemany("INSERT INTO scatterhoard_batches VALUES (%s, %s)", receipts)
+        with pytest.raises(Refused, match="copy"), transaction.atomic(alias):
+            late.delete(post)
+    assert written(writes, post)["likes"] == 1
+
+
+def execute(alias, sql):
+    with connections[alias].cursor() as cursor:
+        cursor.execute(sql)
+        return cursor.description and cursor.fetchall()
+
+
+@pytest.fixture
+def sql(alias, post):
+    """Runs statements on PostgreSQL, where the schema and the role `acme` have a copy of the posts."""
+    if alias != "postgres":
+        pytest.skip("SQLite has no search path")
+    sql = functools.partial(execute, alias)
+    sql("CREATE ROLE acme; CREATE SCHEMA AUTHORIZATION acme; CREATE TABLE acme.blog_post AS TABLE blog_post")
+    sql("CREATE FUNCTION acme.enter() RETURNS text AS $$SELECT set_config('search_path', 'acme', false)$$ LANGUAGE sql")
+    yield sql
+    connections[alias].close()
+    sql("DROP SCHEMA acme CASCADE; DROP ROLE acme")
+
+
+def test_a_table_of_another_search_path_is_refused(unwritten, alias, post, sql):
+    def is_refused():
+        try:
+            unwritten.add(post, "likes", 0)
+        except ValueError as error:
+            return "in the schema 'acme'" in str(error)
+
+    changes = ["SET search_path = acme, public", "set schema 'acme'", "SET ROLE acme", "SELECT * FROM acme.enter()"]
+    for change in *changes, "SELECT set_config('search_path', 'acme', false) FROM blog_post":
+        assert not is_refused()
+        sql(change)
+        assert is_refused(), change
+        sql("RESET ALL; RESET ROLE")
+    sql(changes[0])
+    unwritten.add(post.author, "fans")
+    with pytest.raises(ValueError, match="qualify=True"):
+        unwritten.load(post)
+    with transaction.atomic(alias):
+        with transaction.atomic(alias):
+            sql("SET search_path = public")
+            assert not is_refused()
+            transaction.set_rollback(True, alias)
+        assert is_refused()
+        sql("SET LOCAL search_path = public")
+        assert not is_refused()
+    assert is_refused()
+    connections[alias].close()
+    post.refresh_from_db()
+    assert not is_refused()
+
+
+def test_qualified_writes_reach_the_table_of_their_tenant(node, name, postgres, alias, post, sql, tmp_path):
+    writes = Writes(node.url(2), name, using=alias, qualify=True, timeout=PATIENCE)
+    with transaction.atomic(alias):
+        for likes, schema in enumerate(["acme", "public"], 1):
+            sql(f"SET search_path = {schema}")
+            writes.add(post, "likes", likes)
+    sql("SET search_path = acme")
+    assert writes.load(post)["likes"] == 1
+    assert Writes(node.url(2), name, using=alias, schema="acme", timeout=PATIENCE).load(post)["likes"] == 2
+    with working(postgres, [node.url(2)], name, ["blog_post", "acme.blog_post"], tmp_path, offset=1):
+        assert written(writes, post)["likes"] == writes.load(post)["likes"] == 1
+    sql("RESET search_path")
+    assert written(writes, post)["likes"] == 2
+
+
+def test_a_backend_that_sets_the_path_with_each_cursor_is_followed(unwritten, alias, post, sql, monkeypatch):
+    class Tenants(type(connections[alias])):
+        def _cursor(self, name=None):
+            (cursor := super()._cursor(name)).execute(f"SET search_path = {self.schema_name}")
+            return cursor
+
+    connections[alias].close()
+    with monkeypatch.context() as patch:
+        patch.setattr(connections[alias], "__class__", Tenants)
+        for Tenants.schema_name in "acme", "public", "acme":
+            with pytest.raises(ValueError, match="acme") if Tenants.schema_name == "acme" else contextlib.nullcontext():
+                unwritten.add(post, "likes")
+
+
+def test_requests_on_one_connection_look_a_table_up_once(unwritten, alias, post):
+    unwritten.add(post, "likes")
+    with mock.patch("scatterhoard._django_schemas.query") as query:
+        for _ in range(3):
+            with transaction.atomic(alias), transaction.atomic(alias):
+                post.save()
+                unwritten.add(Post.objects.using(alias).get(pk=post.pk), "likes")
+    query.assert_not_called()

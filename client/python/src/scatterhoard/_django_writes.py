@@ -3,24 +3,46 @@
 import functools
 import re
 from collections.abc import Coroutine, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
 
 from asgiref.sync import sync_to_async
+from django.conf import settings
 from django.db import DEFAULT_DB_ALIAS, connections, models, router
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.utils.asyncio import async_unsafe
 
 from . import writes
+from ._cluster import log
 from ._django_fields import as_selected, from_column
 from ._django_rows import ModelRow, encode_for_model, model_row, table_row, tables_of
-from ._operations import Operation, Operations, encode
-from ._rows import Row
-from ._settings import Seconds
+from ._django_schemas import Naming, receipts_table
+from ._django_sql import select, write_directly
+from ._django_worker import Databases, databases_of
+from ._operations import Operation, Operations, Write, encode
+from ._queue import Queue
+from ._rows import Row, Table, row_arguments
+from ._settings import Seconds, _flag
+from ._sql_values import encode_name
 from ._threads import run
 
 Target: TypeAlias = models.Model | ModelRow | Row
 
 BLOCKS_LOOP = "Writes would block the event loop; use scatterhoard.django.AsyncWrites"
+
+
+@dataclass
+class _Deferred:
+    """Its `send` is a callback of `on_commit`, so Django forgets it at a rollback."""
+
+    client: "_Client"
+    write: Write
+    # A test can run callbacks, and leave them registered.
+    is_sent: bool = False
+
+    def send(self) -> None:
+        self.is_sent = True
+        self.client._send(self.write)
 
 
 class _Client:
@@ -32,13 +54,24 @@ class _Client:
         using: str = DEFAULT_DB_ALIAS,
         robust: bool = False,
         timeout: Seconds = 1,
+        qualify: bool = False,
+        schema: str | None = None,
+        metrics: bool = False,
+        spans: bool = False,
+        span_keys: bool = False,
     ) -> None:
         urls = [url.strip() for url in re.split("[;,]", urls)] if isinstance(urls, str) else urls
-        self._writes = writes.Writes(urls, queue, timeout=timeout)
+        self._writes = writes.Writes(urls, queue, timeout=timeout, metrics=metrics, spans=spans, span_keys=span_keys)
         # A wait in a thread could not be cancelled.
-        self._waits = writes.AsyncWrites(urls, queue, timeout=timeout)
+        self._waits = writes.AsyncWrites(urls, queue, timeout=timeout, spans=spans)
         self._using = using
         self._is_robust = robust
+        if not isinstance(schema, str | None):
+            raise TypeError(f"schema must be the name of a schema, not {schema!r}")
+        self._naming = Naming(schema, _flag("qualify", qualify))
+        self._identity = frozenset((it.label, it.database) for it in self._writes._route.addresses), queue
+        if settings.configured and using in settings.DATABASES:
+            self._databases().add(settings.DATABASES[using])
 
     def row(self, model: models.Model | type[models.Model], /, **key: object) -> ModelRow:
         """Names a row without a query: `row(post)`, `row(Post, pk="17")`, or `row(Daily, post=post, day=today)` by a
@@ -52,25 +85,43 @@ class _Client:
             write = encode(target, operation)
         else:
             write = encode_for_model(self._routed(target), operation, connection)
-
-        def send() -> None:
-            self._writes._send(write)
-
+        table = self._naming.name_for_worker(connection, write.row[0].decode())
+        write = write._replace(row=(b".".join(map(encode_name, table.split(".", 1))), *write.row[1:]))
+        if self._writes._is_memory:
+            return write_directly(connection, write)
         is_unused = connection.connection is None and not connection.in_atomic_block
         if is_unused and connection.settings_dict["AUTOCOMMIT"] and not self._is_robust:
             # `on_commit` would connect to the database.
-            send()
+            self._send(write)
         else:
-            connection.on_commit(send, robust=self._is_robust)
+            connection.on_commit(_Deferred(self, write).send, robust=self._is_robust)
+
+    def _send(self, write: Write) -> None:
+        queue = self._writes._queue()
+        assert isinstance(queue, Queue), "memory:// writes directly"
+        self._databases().check_write(connections[self._using], queue, write)
+        self._writes._send(write)
+
+    def _databases(self) -> Databases:
+        return databases_of(*self._identity)
 
     @async_unsafe(BLOCKS_LOOP)
-    def _load(self, target: models.Model | ModelRow) -> dict[str, Any] | None:
+    def _load(self, target: models.Model | ModelRow, uncommitted: bool | None) -> dict[str, Any] | None:
         row, connection = self._routed(target), connections[self._using]
+        connection.validate_no_broken_transaction()
+        receipts = None
+        if not self._writes._is_memory:
+            self._databases().check_load(connection)
+            receipts = receipts_table(connection)
         values = {}
         for owner in tables_of(row._model):
             part, fields = table_row(row, owner, connection), owner._meta.local_concrete_fields
-            select = functools.partial(_select, connection, part, [str(it.column) for it in fields])
-            if (loaded := run(self._writes._queue().load(part, select))) is None:
+            part = replace(part, table=Table(self._naming.name_for_worker(connection, part.table.name), part.table.key))
+            unsent = self._unsent(connection, part)
+            if unsent and uncommitted is None:
+                _warn_of_uncommitted(row._model)
+            read = functools.partial(select, connection, part, [str(it.column) for it in fields], receipts)
+            if (loaded := run(self._writes._queue().load(part, read, unsent if uncommitted else ()))) is None:
                 return None
             pending = {**part.key, **loaded.changed}
             for field in fields:
@@ -80,6 +131,13 @@ class _Client:
                     value = as_selected(field, pending.get(name), connection)
                 values[field.attname] = from_column(field, value, connection)
         return values
+
+    def _unsent(self, connection: BaseDatabaseWrapper, row: Row) -> list[Write]:
+        """Returns the operations on a row in the open transaction, also from other objects for this queue."""
+        name = row_arguments(row)
+        owners = (getattr(callback[1], "__self__", None) for callback in connection.run_on_commit)
+        deferred = (it for it in owners if isinstance(it, _Deferred) and not it.is_sent)
+        return [it.write for it in deferred if it.client._identity == self._identity and it.write.row == name]
 
     def _routed(self, target: models.Model | ModelRow) -> ModelRow:
         """Otherwise the worker would change the row with this key in another database."""
@@ -105,12 +163,21 @@ class Writes(_Client, Operations[Target, None]):
     acknowledges it. An error there skips the later callbacks and writes; with `robust`, Django logs it instead.
 
     Instances do not change, and no signal is sent. `auto_now` applies only to new rows, and `on_delete` never.
+
+    A call is refused if the application has changed the search path, and the worker could find another table. With
+    `qualify`, it names the schema of such a table instead. `schema` states the `--schema` of the worker.
+
+    In tests, sending is refused unless the worker writes to the test database. The URL `memory://` needs no worker:
+    each call changes the database `using` at once, in the transaction of the caller.
     """
 
-    def load(self, row: models.Model | ModelRow) -> dict[str, Any] | None:
+    def load(self, row: models.Model | ModelRow, *, uncommitted: bool | None = None) -> dict[str, Any] | None:
         """Returns the fields after the pending operations, as `QuerySet.values` does, or None without a row. It is no
-        instance, whose `save` would count these operations twice. In a new row, computed values are None."""
-        return self._load(row)
+        instance, whose `save` would count these operations twice. In a new row, computed values are None.
+
+        The operations of the open transaction count only with `uncommitted=True`. False omits them without a warning.
+        """
+        return self._load(row, uncommitted)
 
     @async_unsafe(BLOCKS_LOOP)
     def wait_until_written(self, timeout: Seconds | None = 30) -> None:
@@ -127,8 +194,8 @@ class Writes(_Client, Operations[Target, None]):
 class AsyncWrites(_Client, Operations[Target, Coroutine[Any, Any, None]]):
     """Like `Writes`, for async views. As Django's queries do, operations run in the thread that has the transaction."""
 
-    async def load(self, row: models.Model | ModelRow) -> dict[str, Any] | None:
-        return await sync_to_async(self._load)(row)
+    async def load(self, row: models.Model | ModelRow, *, uncommitted: bool | None = None) -> dict[str, Any] | None:
+        return await sync_to_async(self._load)(row, uncommitted)
 
     async def wait_until_written(self, timeout: Seconds | None = 30) -> None:
         await self._waits.wait_until_written(timeout)
@@ -140,19 +207,10 @@ class AsyncWrites(_Client, Operations[Target, Coroutine[Any, Any, None]]):
         await sync_to_async(self._send_on_commit)(row, operation)
 
 
-def _select(connection: BaseDatabaseWrapper, row: Row, columns: list[str], bucket: str) -> writes.Selected:
-    def quoted(name: str) -> str:
-        return connection.ops.quote_name(name).replace("%", "%%")
-
-    table = ".".join(map(quoted, row.table.name.split(".")))
-    selected = ", ".join(f"found.{quoted(it)}" for it in columns)
-    condition = " AND ".join(f"found.{quoted(it)} = %s" for it in row.key)
-    with connection.cursor() as cursor:
-        cursor.execute(
-            f"SELECT (SELECT number FROM scatterhoard_batches WHERE bucket = %s), {selected} "
-            f"FROM (SELECT 1) AS one LEFT JOIN {table} AS found ON {condition}",
-            [bucket, *row.key.values()],
-        )
-        receipt, *values = cursor.fetchone()
-    found = dict(zip(columns, values, strict=True))
-    return None if found[next(iter(row.key))] is None else found, receipt
+@functools.cache
+def _warn_of_uncommitted(model: type[models.Model]) -> None:
+    log.warning(
+        "a load of a %s lacks the operations of its own transaction, which are sent after the commit; pass "
+        "uncommitted=True to include them, or False to omit this warning",
+        model.__name__,
+    )

@@ -1,0 +1,95 @@
+"""Refuses writes that the workers of a queue would make in another database than Django's.
+
+That is in question during tests, and once a process has used one queue with two databases. Neither the name of a
+database nor its receipts answer it, because it may be a copy. So empty updates are sent, and its receipts must change.
+"""
+
+import contextlib
+import functools
+import sys
+from collections.abc import Hashable, Mapping
+from typing import Any
+
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ._django_schemas import receipts_table
+from ._django_sql import RECEIPTS, query, quoted
+from ._operations import Write
+from ._queue import Queue
+from ._threads import run
+from .errors import DeadLetters, NotWritten, Refused
+
+# Workers of two databases would share the buckets, so one probe could meet the right one by chance.
+PROBES_COUNT = 16
+# As the default of `wait_until_written`.
+PROBE_SECONDS_MAX = 30.0
+# Beyond this, the least recently used queue is forgotten.
+QUEUES_COUNT_MAX = 1024
+
+
+class Databases:
+    """Those that this process has used with one queue."""
+
+    def __init__(self, queue: str) -> None:
+        self._queue = queue
+        self._first: Hashable = None
+        self._has_several = False
+        self._served: set[Hashable] = set()
+
+    def add(self, settings: Mapping[str, Any]) -> Hashable:
+        database = tuple(str(settings.get(it) or "") for it in ("HOST", "PORT", "NAME"))
+        self._first = self._first or database
+        self._has_several = self._has_several or database != self._first
+        return database
+
+    def check_load(self, connection: BaseDatabaseWrapper) -> None:
+        """Sends no probe: the transaction of the caller could block the worker."""
+        if self._is_in_question(connection) and not _has_receipts(connection):
+            raise self._refusal(connection)
+
+    def check_write(self, connection: BaseDatabaseWrapper, queue: Queue, write: Write) -> None:
+        if self._is_in_question(connection):
+            if not (_has_receipts(connection) and _gets_probes(connection, queue, write)):
+                raise self._refusal(connection)
+            self._served.add(self.add(connection.settings_dict))
+
+    def _is_in_question(self, connection: BaseDatabaseWrapper) -> bool:
+        return self.add(connection.settings_dict) not in self._served and (self._has_several or _runs_tests())
+
+    def _refusal(self, connection: BaseDatabaseWrapper) -> Refused:
+        return Refused(
+            f"the queue {self._queue!r} is not written to the database {str(connection.settings_dict['NAME'])!r} "
+            f"(using={connection.alias!r}), so its operations could change another one. In tests, give Writes the URL "
+            "memory://, which needs no worker. Otherwise give this database its own queue, and start a worker for it"
+        )
+
+
+@functools.lru_cache(QUEUES_COUNT_MAX)
+def databases_of(_cluster: Hashable, queue: str) -> Databases:
+    return Databases(queue)
+
+
+def _runs_tests() -> bool:
+    """Django's runner, pytest-django and their parallel processes all call `setup_test_environment`."""
+    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+
+
+def _has_receipts(connection: BaseDatabaseWrapper) -> bool:
+    if connection.vendor == "postgresql":
+        return bool(query(connection, "SELECT to_regclass(%s)", [quoted(receipts_table(connection))])[0][0])
+    return bool(query(connection, "SELECT 1 FROM sqlite_master WHERE name = %s", [RECEIPTS]))
+
+
+def _gets_probes(connection: BaseDatabaseWrapper, queue: Queue, write: Write) -> bool:
+    def receipts() -> dict[str, int]:
+        return dict(query(connection, f"SELECT bucket, number FROM {quoted(receipts_table(connection))}", []))
+
+    # The group selects the bucket.
+    rows = [(*write.row[:2], b"GROUP", b"%d" % it) for it in range(PROBES_COUNT)]
+    buckets, before = {run(queue.bucket_of(it)) for it in rows}, receipts()
+    for row in rows:
+        run(queue.write(Write(row, (b"UPDATE", b"{}"))))
+    with contextlib.suppress(DeadLetters, NotWritten):
+        run(queue.wait_until_written(PROBE_SECONDS_MAX))
+    after = receipts()
+    return all(after.get(it, 0) > before.get(it, 0) for it in buckets)
