@@ -293,3 +293,49 @@ test("a process ends after a write that it has not awaited", async () => {
   await run(process.execPath, ["-e", program]);
   assert.deepEqual(await database.written(13), { likes: 1n });
 });
+
+test("a load at memory:// equals that of a cluster", async () => {
+  const of = fc.constantFrom;
+  const element = of(1, true, null, "ü", 2n ** 70n, { a: 1, b: [2] }, { b: [2], a: 1 }, { $bytes: "00" });
+  const member = of("a", "$json", "__proto__");
+  const operation = fc.oneof(
+    fc.tuple(of("add", "mul", "set"), of("likes", "price", "score"), of(1, 2, 3)),
+    fc.tuple(of("push", "remove"), of("tags"), element),
+    fc.tuple(of("setMember"), of("meta"), member, element),
+    fc.tuple(of("removeMember"), of("meta"), member),
+    of(["clear", "tags"], ["put", { likes: 3 }], ["update", { tags: [1] }], ["delete"]),
+  );
+  const stored = of(undefined, { likes: 1n, price: "-1.05", score: 0.5, tags: [1, "ü"], meta: null });
+  let id = 1000;
+  const property = fc.asyncProperty(stored, fc.array(fc.tuple(fc.boolean(), operation)), async (columns, calls) => {
+    const row = posts.row(id++);
+    const load = async (writes) => {
+      for (const [creates, [method, ...rest]] of calls) await writes[method](creates ? row.orInsert() : row, ...rest);
+      return writes.load(row, () => [columns, 0]);
+    };
+    assert.deepEqual(await load(database.open({ urls: "memory://" })), await load(database.open({ queue: "twin" })));
+  });
+  await fc.assert(property, { numRuns: 40 });
+});
+
+test("memory:// records operations until a test takes them", async () => {
+  const writes = database.open({ urls: "memory://recorded" });
+  await writes.push(post("17"), "tags", { $bytes: "00" });
+  await writes.update(posts.row(17), { at: new Date(1) });
+  await writes.removeMember(posts.row(17), "meta", "");
+  await assert.rejects(writes.add(post(17), "likes; --"), Refused);
+  await assert.rejects(
+    writes.load(post(17), () => [{ tags: 1 }, 0]),
+    /PUSH to tags/,
+  );
+  await writes.waitUntilWritten();
+  await writes.close();
+  const row = { table: "posts", key: { id: 17 } };
+  assert.deepEqual(database.open({ urls: "memory://recorded" }).takeRecorded(), [
+    { ...row, operation: "push", column: "tags", value: { $bytes: "00" }, initial: { likes: 0 } },
+    { ...row, operation: "update", value: { at: new Date(1) } },
+    { ...row, operation: "removeMember", column: "meta", value: "" },
+  ]);
+  assert.equal(await writes.load(post(17), noRow), undefined);
+  assert.throws(() => unwritten.takeRecorded(), /memory/);
+});

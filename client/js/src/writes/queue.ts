@@ -77,8 +77,9 @@ export class Queue {
     }
   }
 
-  async readRow(words: string[], signal?: AbortSignal): Promise<Reply> {
-    const request = { commands: [["HOARD.ROW", this.name, ...encode(words)]], deadline: now() + this.patienceMs };
+  async readRow(row: string[], selection: string[], signal?: AbortSignal): Promise<Reply> {
+    const commands = [["HOARD.ROW", this.name, ...encode([...row, ...selection])]];
+    const request = { commands, deadline: now() + this.patienceMs };
     const retriesUntil = (reply: Reply) => (reply instanceof Unavailable ? request.deadline : 0);
     const reply = await repeat(() => this.link.exchange(request), retriesUntil, signal);
     return reply instanceof InDoubt ? new NotDone(reply.message) : reply;

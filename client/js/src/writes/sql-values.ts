@@ -5,6 +5,8 @@ import { builtinClassOf } from "../values/types.js";
 
 /** The server allows 100 levels, of which the command or the column takes up to two. */
 const DEPTH_MAX = 98;
+/** Of a queue, table or column. */
+export const NAME = /^[A-Za-z_]\w{0,62}$/;
 
 class JsonDocument {
   readonly text: string;

@@ -1,11 +1,15 @@
 /** The public interface for writes to an SQL database, through a queue that merges them for `hoard-writer`. */
-import { parseAddresses } from "../connection/address.js";
+import { databaseOf, parseAddresses } from "../connection/address.js";
 import { isUnknownCommand } from "../connection/handshake.js";
 import { type Reply, refusalCodeOf, textOf } from "../connection/resp.js";
 import { CacheError, DeadLetters, NotDone, Refused } from "../errors.js";
+import { encodeText } from "../keys.js";
 import { RunningWork } from "../running-work.js";
 import { abortable, keepAlive, now } from "../runtime.js";
 import { checkNumber, checkOptions } from "../settings.js";
+import { TELEMETRY_OPTIONS, Telemetry, type TelemetryOptions } from "../telemetry/telemetry.js";
+import { MemoryQueue, type RecordedWrite } from "./memory-queue.js";
+import { QueueMetrics } from "./metrics.js";
 import { Queue } from "./queue.js";
 import { type Row, argumentsOf } from "./rows.js";
 import * as sql from "./sql-values.js";
@@ -13,8 +17,8 @@ import * as sql from "./sql-values.js";
 /** Each further attempt means that a batch was written during the one before. */
 const LOAD_ATTEMPTS_MAX = 10;
 
-export interface WritesOptions {
-  /** The any-key ports of one or more nodes, as in `redis://host:6379/1`. */
+export interface WritesOptions extends TelemetryOptions {
+  /** The any-key ports of one or more nodes, as in `redis://host:6379/1`. For tests, `memory://` only records. */
   urls: string | readonly string[];
   /** Default: `default`. */
   queue?: string;
@@ -38,19 +42,24 @@ export type Selected = readonly [columns: object | null | undefined, receipt: un
  */
 export class Writes {
   // Private at run time too, so that logging it shows no password.
-  readonly #queue: Queue;
+  readonly #queue: Queue | MemoryQueue;
+  readonly #telemetry: Telemetry;
+  readonly #metrics?: QueueMetrics;
   readonly #running = new RunningWork();
   #isOpen = false;
 
   constructor(options: WritesOptions) {
-    checkOptions(options, ["urls", "queue", "timeoutMs"]);
+    checkOptions(options, ["urls", "queue", "timeoutMs", ...TELEMETRY_OPTIONS]);
     const { urls, queue = "default", timeoutMs = 1000 } = options;
-    if (!/^[A-Za-z_]\w{0,62}$/.test(sql.checkText(queue, "queue"))) {
+    if (!sql.NAME.test(sql.checkText(queue, "queue"))) {
       sql.reject("queue", "1 to 63 ASCII letters, digits or _, and not start with a digit", queue);
     }
     const addresses = parseAddresses(urls);
-    if (addresses[0]!.scheme === "memory") throw new TypeError("Writes needs a node: no worker can read memory://");
-    this.#queue = Queue.of(queue, { addresses, timeoutMs: checkNumber("timeoutMs", timeoutMs), isTracked: false });
+    const route = { addresses, timeoutMs: checkNumber("timeoutMs", timeoutMs), isTracked: false };
+    const isMemory = addresses[0]!.scheme === "memory";
+    this.#queue = isMemory ? MemoryQueue.of(queue, databaseOf(addresses[0]!)) : Queue.of(queue, route);
+    this.#telemetry = new Telemetry(options, { "scatterhoard.queue": queue });
+    if (this.#telemetry.meter) this.#metrics = QueueMetrics.of(this.#telemetry.meter, queue);
   }
 
   /** Adds to a counter, by default 1. NULL counts as 0. */
@@ -122,7 +131,8 @@ export class Writes {
     checkOptions(options, ["timeoutMs", "signal"]);
     const { timeoutMs = 30_000, signal } = options;
     const deadline = now() + (timeoutMs === Infinity ? timeoutMs : checkNumber("timeoutMs", timeoutMs));
-    const count = resultOf(await keepAlive(this.#queue.waitUntilWritten(deadline, signal)));
+    const wait = () => keepAlive(this.#queue.waitUntilWritten(deadline, signal));
+    const count = resultOf(await this.#telemetry.request("HOARD.WRITTEN", [], wait));
     if (count !== 0) throw new DeadLetters(Number(count));
   }
 
@@ -139,7 +149,12 @@ export class Writes {
     options?: WriteOptions,
   ): Promise<Record<string, unknown> | undefined> {
     const read = (...words: string[]) =>
-      this.#run((signal) => this.#queue.readRow([...argumentsOf(row), ...words], signal), options);
+      this.#run(
+        "HOARD.ROW",
+        argumentsOf(row),
+        (signal) => this.#queue.readRow(argumentsOf(row), words, signal),
+        options,
+      );
     const bucket = textOf(resultOf(await read()));
     for (let count = 0; count < LOAD_ATTEMPTS_MAX; count++) {
       const selected = await abortable(Promise.resolve(select(bucket)), options?.signal);
@@ -160,10 +175,16 @@ export class Writes {
     throw new NotDone(`the receipt of ${bucket} stays outdated: select it from the primary, outside a transaction`);
   }
 
+  /** Returns the operations that a queue at `memory://` has got in this process, in order, and forgets them. */
+  takeRecorded(): RecordedWrite[] {
+    if (!("take" in this.#queue)) throw new TypeError("only a queue with the URL memory:// records its operations");
+    return this.#queue.take();
+  }
+
   /** Waits for running operations, and closes the connection unless others use it. A later call connects again. */
   async close(): Promise<void> {
     await keepAlive(this.#running.waitUntilIdle(Infinity));
-    if (this.#isOpen) this.#queue.link.release();
+    if (this.#isOpen) this.#queue.link?.release();
     this.#isOpen = false;
   }
 
@@ -175,15 +196,23 @@ export class Writes {
   async #write(row: Row, change: string[], options?: WriteOptions): Promise<void> {
     const name = argumentsOf(row);
     if (row.json.initial && change[0] !== "DELETE") change.unshift("INIT", row.json.initial);
-    resultOf(await this.#run((signal) => this.#queue.write(name, change, signal), options));
+    const sent = this.#run("HOARD.WRITE", name, (signal) => this.#queue.write(name, change, signal), options).then(
+      resultOf,
+    );
+    await (this.#metrics?.measure(sent) ?? sent);
   }
 
-  #run(start: (signal?: AbortSignal) => Promise<Reply>, options: WriteOptions = {}): Promise<Reply> {
+  #run(
+    command: string,
+    [table, key]: string[],
+    start: (signal?: AbortSignal) => Promise<Reply>,
+    options: WriteOptions = {},
+  ): Promise<Reply> {
     checkOptions(options, ["signal"]);
     options.signal?.throwIfAborted();
-    if (!this.#isOpen) this.#queue.link.retain();
+    if (!this.#isOpen) this.#queue.link?.retain();
     this.#isOpen = true;
-    const work = start(options.signal);
+    const work = this.#telemetry.request(command, [encodeText(`${table}:${key}`)], () => start(options.signal));
     this.#running.add(work);
     return keepAlive(abortable(work, options.signal));
   }
