@@ -1,6 +1,9 @@
 export { Cache, type LoadOptions, type LoaderContext } from "./cache.js";
 export type { CachedFunction, CachedOptions } from "./cached.js";
 export * from "./errors.js";
+export { IdError } from "./ids/error.js";
+export { IdGenerator, type IdsConfig } from "./ids/generator.js";
+export { type IdParts, fromPrefixed, parseId, withPrefix } from "./ids/layout.js";
 export type { Key } from "./keys.js";
 export { KeyvScatterhoard, type KeyvScatterhoardOptions } from "./keyv.js";
 export type { SetOptions } from "./lifetime.js";
@@ -9,6 +12,7 @@ export type { CacheOptions } from "./settings.js";
 export type { Stats } from "./stats.js";
 export type { Compression } from "./values/compression.js";
 export type { CustomType } from "./values/types.js";
+export type { RecordedWrite } from "./writes/memory-queue.js";
 export { type KeyType, type KeyValue, type Row, Table } from "./writes/rows.js";
 export { Json } from "./writes/sql-values.js";
 export { type Selected, type WriteOptions, Writes, type WritesOptions } from "./writes/writes.js";

@@ -84,6 +84,7 @@ export class MemoryStore implements Transport {
     // Only the argument of `IFEQ` is a buffer after the value.
     const expected = words.slice(1).find((word) => Buffer.isBuffer(word));
     if (expected && !this.entry(name)?.value?.equals(expected)) return null;
+    if (words[1] === "NX" && this.entry(name)?.value) return null;
     this.leases.delete(name);
     this.entries.set(name, parseEntry(words));
     return "OK";
