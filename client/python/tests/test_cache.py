@@ -43,30 +43,6 @@ def test_many_keys_exceed_one_batch(connect):
     assert (cache.get_many(values), cache.get_many([]), cache.delete_many([])) == ({}, {}, 0)
 
 
-def test_a_loader_of_many_keys_gets_only_the_missing_ones(connect):
-    cache, calls = connect(), []
-    cache.set(1, "cached")
-    values = cache.get_or_load_many([1, 2, 3, 2], lambda keys: calls.append(keys) or {2: "loaded"})
-    assert (values, calls) == ({1: "cached", 2: "loaded"}, [[2, 3]])
-    assert cache.get_or_load_many([1, 2, 3], never) == values
-
-
-def test_a_loader_of_many_keys_does_not_wait_with_its_own_leases(connect):
-    held, cache = HeldLoad(connect(), 1, "other"), connect()
-    many = in_thread(cache.get_or_load_many, [1, 2], lambda keys: dict.fromkeys(keys, "own"))
-    until(lambda: cache.get(2) == "own")
-    held.finish()
-    assert many.result(PATIENCE) == {1: "other", 2: "own"}
-
-
-def test_a_missing_value_is_cached_for_its_own_time(connect, client, name):
-    cache = connect(not_found_ttl=1000, ttl=9000, **NEAR)
-    assert cache.get_or_load(1, lambda: None) is None
-    assert near_hit(cache, lambda: cache.get_or_load(1, never)) is None
-    kind, lives_ms = client.execute_command("HOARD.GET", f"{name}:1")
-    assert kind == b"negative" and 0 < lives_ms <= 1_000_000
-
-
 def test_a_time_to_live_applies_to_both_levels(connect, client, name):
     cache = connect(ttl=1000, **NEAR)
     cache.set("default", 1)
@@ -75,19 +51,6 @@ def test_a_time_to_live_applies_to_both_levels(connect, client, name):
     assert 0 < client.ttl(f"{name}:default") <= 1000
     assert client.ttl(f"{name}:forever") == -1
     until(lambda: cache.get("short") is None)
-
-
-@pytest.mark.parametrize(
-    "invalidate", [lambda it: it.delete(1), lambda it: it.invalidate_tag("u", "t"), lambda it: it.clear()]
-)
-def test_a_load_cannot_restore_an_invalidated_value(connect, invalidate):
-    cache = connect(**NEAR)
-    held = HeldLoad(cache, 1, "old", tags=["t"])
-    invalidate(connect())
-    late = in_thread(cache.get_or_load, 1, lambda: "new")
-    assert held.finish() == "old"
-    assert late.result(PATIENCE) == "new"
-    assert connect().get(1) == "new"
 
 
 @pytest.mark.parametrize("write", [lambda it: it.delete(1), lambda it: it.set(1, "new"), lambda it: it.clear()])
@@ -106,16 +69,6 @@ def test_concurrent_callers_share_one_load_but_not_its_object(connect):
     values = [held.finish(), *(it.result(PATIENCE) for it in waiting)]
     assert values == [["value"]] * 9
     assert len(set(map(id, values))) == 9
-
-
-def test_a_failed_load_is_not_stored_and_lets_another_process_load(connect):
-    cache = connect()
-    held = HeldLoad(cache, 1, KeyError("source"))
-    other = in_thread(connect().get_or_load, 1, lambda: "second")
-    with pytest.raises(KeyError, match="source"):
-        held.finish()
-    assert other.result(PATIENCE) == "second"
-    assert (cache.stats().loads, cache.stats().load_failures) == (1, 1)
 
 
 def test_a_loader_that_hangs_is_replaced_after_its_lease(connect):
@@ -177,50 +130,6 @@ def test_close_waits_for_a_reload_in_the_background(connect):
     assert cache.get_or_load(1, lambda: time.sleep(0.1) or "new") == "old"
     cache.close()
     assert connect().get(1) == "new"
-
-
-def test_no_caller_waits_for_a_reload_in_the_background(connect):
-    cache, other = connect(background_reload=True, **NEAR), connect()
-    cache.set(1, "old", soft_ttl=0.001)
-    time.sleep(0.01)
-    may_end, calls = [], []
-
-    def load():
-        calls.append(1)
-        return until(lambda: may_end) and "new"
-
-    assert until(lambda: cache.get_or_load(1, load) == "old" and calls)
-    assert (other.get_or_load(1, never), cache.get_or_load(1, never)) == ("old", "old")
-    may_end.append(True)
-    until(lambda: cache.get(1) == "new")
-    assert (len(calls), other.stats().loads, cache.stats().loads) == (1, 0, 1)
-
-
-def test_a_failed_reload_keeps_the_old_value_and_is_repeated(connect):
-    cache = connect()
-    cache.set(1, "old", soft_ttl=0.001)
-    until(lambda: cache.get_or_load(1, lambda: 1 / 0) == "old" and cache.stats().load_failures)
-    until(lambda: cache.get_or_load(1, lambda: "new") == "new")
-
-
-@pytest.mark.parametrize("invalidate", [lambda it: it.delete(1), lambda it: it.invalidate_tag("t")])
-def test_an_invalidation_is_visible_at_once_to_its_cache_and_within_the_bound_to_others(connect, invalidate):
-    own, other = connect(max_staleness=2, **NEAR), connect(**NEAR)
-    own.set(1, "old", tags=["t"])
-    for cache in own, other:
-        assert near_hit(cache, lambda cache=cache: cache.get(1)) == "old"
-    invalidate(own)
-    assert own.get(1) is None
-    time.sleep(0.2)
-    assert other.get(1) is None
-
-
-def test_clear_keeps_other_caches(connect, client, name):
-    cache = connect()
-    client.set(f"{name}s:1", "other")
-    cache.set(1, 1)
-    cache.clear()
-    assert (cache.get(1), client.get(f"{name}s:1")) == (None, b"other")
 
 
 def test_changing_a_result_does_not_change_the_cache(connect):

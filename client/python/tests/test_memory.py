@@ -1,13 +1,16 @@
 """`memory://`. It repeats the tests of a node that use only a cache."""
 
 import inspect
+import time
 from types import SimpleNamespace
 
 import pytest
 import test_cache
 import test_django
 from freezegun import freeze_time
-from loads import near_hit, never
+from loads import HeldLoad, in_thread, near_hit, never
+from servers import PATIENCE
+from test_cache import NEAR
 
 from scatterhoard import Cache
 
@@ -36,3 +39,38 @@ def test_values_expire_by_the_time_that_a_test_sets(name):
         assert Cache("memory://other", name).get(1) is None
         clock.tick(100)
         assert cache.get(1) is None
+
+
+@pytest.mark.parametrize(
+    "invalidate", [lambda it: it.delete(1), lambda it: it.invalidate_tag("u", "t"), lambda it: it.clear()]
+)
+def test_a_load_cannot_restore_an_invalidated_value(connect, invalidate):
+    cache = connect(**NEAR)
+    held = HeldLoad(cache, 1, "old", tags=["t"])
+    invalidate(connect())
+    late = in_thread(cache.get_or_load, 1, lambda: "new")
+    assert held.finish() == "old"
+    assert late.result(PATIENCE) == "new"
+    assert connect().get(1) == "new"
+
+
+def test_a_failed_load_is_not_stored_and_lets_another_process_load(connect):
+    cache = connect()
+    held = HeldLoad(cache, 1, KeyError("source"))
+    other = in_thread(connect().get_or_load, 1, lambda: "second")
+    with pytest.raises(KeyError, match="source"):
+        held.finish()
+    assert other.result(PATIENCE) == "second"
+    assert (cache.stats().loads, cache.stats().load_failures) == (1, 1)
+
+
+@pytest.mark.parametrize("invalidate", [lambda it: it.delete(1), lambda it: it.invalidate_tag("t")])
+def test_an_invalidation_is_visible_at_once_to_its_cache_and_within_the_bound_to_others(connect, invalidate):
+    own, other = connect(max_staleness=2, **NEAR), connect(**NEAR)
+    own.set(1, "old", tags=["t"])
+    for cache in own, other:
+        assert near_hit(cache, lambda cache=cache: cache.get(1)) == "old"
+    invalidate(own)
+    assert own.get(1) is None
+    time.sleep(0.2)
+    assert other.get(1) is None

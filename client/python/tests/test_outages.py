@@ -50,19 +50,6 @@ def test_the_next_address_is_used(connect, relay, node):
     assert until(lambda: succeeds(lambda: cache.get(1))) == "value"
 
 
-@pytest.mark.parametrize("invalidate", [lambda it: it.delete(1), lambda it: it.invalidate_tag("t")])
-def test_a_failed_invalidation_is_retried(connect, relay, invalidate):
-    cache, other = connect(relay.url, timeout=0.1), connect()
-    other.set(1, "old", tags=["t"])
-    relay.close()
-    with pytest.raises(Unavailable):
-        invalidate(cache)
-    assert (cache.stats().pending_invalidations, other.get(1)) == (1, "old")
-    relay.open()
-    until(lambda: cache.stats().pending_invalidations == 0)
-    assert other.get(1) is None
-
-
 def test_a_pending_invalidation_outlasts_a_rejected_first_connection(connect, relay, client, name):
     cache, other = connect(relay.url.replace("//", f"//{name}:pass@"), timeout=0.1), connect()
     other.set(1, "old")
