@@ -1,7 +1,6 @@
 """Exceptions that look like a cancellation, and so reach no other caller. The shared scenarios test other waits."""
 
 import asyncio
-import threading
 
 from conftest import PATIENT
 from loads import in_thread, waiters_count
@@ -17,13 +16,12 @@ class Timeout(BaseException):
 
 
 def test_after_two_timeouts_of_the_source_all_threads_load_at_once(cache):
-    together = threading.Barrier(CALLERS_COUNT - 2)
-
     def load():
         if (number := cache.stats().loads) <= 2:
             until(lambda: waiters_count(cache) == CALLERS_COUNT - number)
         else:
-            together.wait(PATIENCE)
+            # A barrier would look like a pool, whose waiters also load.
+            until(lambda: cache.stats().loads == CALLERS_COUNT)
         raise Timeout
 
     calls = [in_thread(cache.get_or_load, 1, load) for _ in range(CALLERS_COUNT)]
@@ -32,11 +30,11 @@ def test_after_two_timeouts_of_the_source_all_threads_load_at_once(cache):
 
 
 def test_a_cancelled_query_counts_as_a_failure_but_a_cancelled_caller_does_not(node, name):
-    cache, together = AsyncCache(node.url(), name, **PATIENT), asyncio.Barrier(CALLERS_COUNT - 4)
+    cache = AsyncCache(node.url(), name, **PATIENT)
 
     async def load():
         if (number := cache.stats().loads) > 4:
-            return await asyncio.wait_for(together.wait(), PATIENCE)
+            return await asyncio.to_thread(until, lambda: cache.stats().loads == CALLERS_COUNT)
         await asyncio.to_thread(until, lambda: waiters_count(cache) == CALLERS_COUNT - number)
         query = asyncio.Future()
         (asyncio.current_task() if number <= 2 else query).cancel()
@@ -45,4 +43,4 @@ def test_a_cancelled_query_counts_as_a_failure_but_a_cancelled_caller_does_not(n
     async def main():
         return await asyncio.gather(*(cache.get_or_load(1, load) for _ in range(CALLERS_COUNT)), return_exceptions=True)
 
-    assert sorted(type(it).__name__ for it in asyncio.run(main())) == ["CancelledError"] * 4 + ["int"] * 2
+    assert sorted(type(it).__name__ for it in asyncio.run(main())) == ["CancelledError"] * 4 + ["bool"] * 2
