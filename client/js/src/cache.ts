@@ -91,7 +91,9 @@ export class Cache<Value = unknown> {
   async getOrLoad(key: Key, loader: Loader, options?: LoadOptions): Promise<unknown> {
     const name = this.#nameOf(key);
     const lifetime = this.#checkLoad(loader, options);
-    return this.#readOne(name, loader, lifetime, options?.signal);
+    const near = this.#getNearAndVerify(name, loader);
+    if (near !== MISS) return near;
+    return this.#loadOne(name, { loader: loaderOf(name, loader), lifetime, signal: options?.signal });
   }
 
   /**
@@ -113,9 +115,11 @@ export class Cache<Value = unknown> {
     this.#checkLoad(loader, options);
     const { ttlMs = Math.max(settings.ttlMs, PERIODS_MIN * times.everyMs), tags, signal } = options;
     const lifetime = new Lifetime(settings, { ttlMs, tags }, times.everyMs);
-    const read = Promise.resolve(this.#readOne(name, loader, lifetime, signal));
+    const request = { loader: loaderOf(name, loader), lifetime, signal: undefined };
+    const near = this.#getNearAndVerify(name, loader);
+    const read = near === MISS ? this.#loadOne(name, { ...request, signal }) : Promise.resolve(near);
     this.#refreshes ??= new Refreshes(this.#context);
-    this.#refreshes.register(name, times, { loader: loaderOf(name, loader), lifetime, signal: undefined }, read);
+    this.#refreshes.register(name, times, request, read);
     return read;
   }
 
@@ -289,11 +293,9 @@ export class Cache<Value = unknown> {
     if (near) this.#context.verifier?.sample(near.freshOf(names), loader);
   }
 
-  /** Returns a near hit, or else a promise. */
-  #readOne(name: string, loader: Loader, lifetime: Lifetime, signal: AbortSignal | undefined): unknown {
+  #getNearAndVerify(name: string, loader: Loader): unknown {
     const near = this.#getNear(name);
-    if (near === MISS) return this.#loadOne(name, { loader: loaderOf(name, loader), lifetime, signal });
-    if (this.#context.verifier) this.#verifyNear([name], loaderOf(name, loader));
+    if (this.#context.verifier && near !== MISS) this.#verifyNear([name], loaderOf(name, loader));
     return near;
   }
 
