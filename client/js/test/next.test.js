@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import Handler from "scatterhoard/next/handler";
 import useCache from "scatterhoard/next/use-cache";
+import { stampBuild } from "../dist/esm/next/build.js";
 import { localTime } from "../dist/esm/next/clock.js";
 import { Entries } from "../dist/esm/next/entries.js";
 import { checkRelease } from "../dist/esm/next/environment.js";
@@ -201,6 +203,125 @@ test("a build and another deployment see no page", async () => {
     process.env[name] = value;
     assert.equal(await getPage(key), null);
     delete process.env[name];
+  }
+});
+
+/** The default handler of Next.js finds each page, and its tag is its key. `packaged/next.test.js` uses the real one. */
+const DEFAULT_HANDLER = `exports.default = class {
+  get = async (key) => ({ lastModified: 1, value: { html: "built", headers: { "x-next-cache-tags": key } } });
+}`;
+
+/** Creates a build with the id of all others. Without files, its entries are those of release 0.1.4. */
+function buildWith(files = {}) {
+  const serverDistDir = `${FOLDER}/${randomUUID()}/server`;
+  const handlerFile = "../node_modules/next/dist/server/lib/incremental-cache/file-system-cache.js";
+  for (const [name, content] of Object.entries({ "../BUILD_ID": "first", [handlerFile]: DEFAULT_HANDLER, ...files })) {
+    mkdirSync(join(serverDistDir, name, ".."), { recursive: true });
+    writeFileSync(join(serverDistDir, name), content);
+  }
+  return {
+    serverDistDir,
+    show: async (key) => (await new Handler({ serverDistDir }).get(key, PAGE))?.value.html,
+    async render(key, html, _requestHeaders) {
+      const handler = new Handler({ serverDistDir, _requestHeaders });
+      await handler.get(key, PAGE);
+      await handler.set(key, pageOf(key, html), LIFE);
+    },
+  };
+}
+
+function serveBuiltPages(t) {
+  process.env.SCATTERHOARD_BUILT_PAGES = "true";
+  t.after(() => delete process.env.SCATTERHOARD_BUILT_PAGES);
+  const build = buildWith();
+  stampBuild(build.serverDistDir);
+  return build;
+}
+
+test("builds with one id keep their own pages, until res.revalidate of any release", async () => {
+  const builds = [buildWith(), buildWith({ "a.js": "1" }), buildWith({ "a.js": "2" })];
+  const showAll = async (key) => String(await Promise.all(builds.map((it) => it.show(key))));
+  for (const revalidating of builds) {
+    const key = randomUUID();
+    // A slow round trip dates a render earlier than its predecessor.
+    await until(async () => {
+      for (const [index, build] of builds.entries()) await build.render(key, `${index}`);
+      return (await showAll(key)) === "0,1,2";
+    });
+    await until(async () => {
+      await revalidating.render(key, "new", { "x-prerender-revalidate": "1" });
+      return (await showAll(key)) === String(builds.map((it) => (it === revalidating ? "new" : "")));
+    });
+  }
+});
+
+test("a page keeps only the versions of the latest builds", async () => {
+  await other.journal.refresh();
+  for (let beganUs = 1; beganUs <= 17; beganUs++) {
+    const entry = { content: beganUs, tags: [], position: other.journal.mirror.position, beganUs };
+    await other.write("next:versions", entry, Infinity, { digest: `${beganUs}` });
+  }
+  const read = async (digest) => (await other.read("next:versions", [], { digest }))?.content;
+  assert.deepEqual(await Promise.all(["1", "2", "17"].map(read)), [undefined, 2, 17]);
+});
+
+test('a rebuild keeps only the results of "use cache" that lack its id', async (t) => {
+  t.after(() => delete globalThis.__incrementalCache);
+  for (const [key, isKept] of Object.entries({ '["first"]': false, '["durable"]': true })) {
+    globalThis.__incrementalCache = { cacheHandler: new Handler(buildWith({ "a.js": "1" })) };
+    await useCache.get(key);
+    await useCache.set(key, Promise.resolve(fillOf([])));
+    globalThis.__incrementalCache = { cacheHandler: new Handler(buildWith({ "a.js": "2" })) };
+    assert.equal(Boolean(await useCache.get(key)), isKept);
+  }
+});
+
+test("a built page ends with an invalidation or a render after its build", async (t) => {
+  const build = serveBuiltPages(t);
+  await node.ask("FLUSHDB");
+  await other.journal.invalidate(["before any read"], 0);
+  await build.render("evicted", "new");
+  await node.ask("DEL", ...(await node.ask("KEYS", "next:page:*")));
+  assert.deepEqual(await Promise.all(["kept", "before any read", "evicted"].map(build.show)), [
+    "built",
+    undefined,
+    undefined,
+  ]);
+  await node.ask("FLUSHDB");
+  await node.ask("ZADD", "next:journal", 1, randomUUID(), 2, "0:before the build");
+  assert.equal(await build.show("before the build"), "built");
+});
+
+test("a build that is older than the records of a trimmed journal has no position", () => {
+  const { journal } = instanceOf();
+  const records = Array.from({ length: 99_000 }, (_, it) => ({ tag: `${it}`, expireSeconds: 0, score: 11 + it }));
+  journal.mirror.apply({ epoch: "full", floor: 10, from: 10, records, isLast: true }, 0);
+  assert.deepEqual([journal.positionOfBuild(9), journal.positionOfBuild(10)?.score], [undefined, 10]);
+});
+
+test("a miss renders a page that the build has not found", async () => {
+  const manifest = JSON.stringify({ notFoundRoutes: ["/", "/index/a", "/de/ü"] });
+  const handler = new Handler(buildWith({ "../prerender-manifest.json": manifest }));
+  for (const prefix of ["", "/route-cache/PAGES/0f/$"]) {
+    const get = (path) => handler.get(prefix + path, { kind: "PAGES" });
+    for (const path of ["/index", "/index/index/a", "/de/ü"]) assert.equal((await get(path))?.lastModified, -1, path);
+    assert.equal(await get("/other"), null);
+  }
+});
+
+test("the props of pages and redirects come back as their JSON", async () => {
+  const getter = {
+    get id() {
+      return 1;
+    },
+  };
+  for (const data of [class extends Array {}.of(1), "\ud83c", getter, new Proxy({ id: 1 }, {}), new URL("a:b")]) {
+    for (const [kind, field] of Object.entries({ PAGES: "pageData", REDIRECT: "props" })) {
+      const key = randomUUID();
+      const finish = await startRender(key);
+      await finish({ kind, [field]: { data } });
+      assert.deepEqual((await getPage(key))?.value[field], JSON.parse(JSON.stringify({ data })));
+    }
   }
 });
 

@@ -9,7 +9,10 @@ import type { Command, Reply } from "../connection/resp.js";
 import { Log, messageOf } from "../log.js";
 import { now, sleep, within } from "../runtime.js";
 import { type CacheOptions, type Settings, parseSettings } from "../settings.js";
+import { Counters, observeCache } from "../stats.js";
+import { Telemetry } from "../telemetry/telemetry.js";
 import { decode, encode } from "../values/format.js";
+import { copyOf } from "../values/template.js";
 import { Fills } from "./fills.js";
 import { Journal } from "./journal.js";
 import type { Position } from "./mirror.js";
@@ -37,11 +40,26 @@ export interface Entry<Content> {
 
 export type Found<Content> = Entry<Content> & { isStale: boolean };
 
+/** Builds with one id share the key of a page, and each has its own version there. See `STORE_ENTRY`. */
+interface VersionToRead<Content> {
+  digest?: string;
+  /** Returns a substitute. The argument is the start of the last render that concerns this build, or 0. */
+  onMiss?: (renderedUs: number) => Promise<Found<Content> | undefined>;
+}
+
+interface VersionToWrite {
+  digest?: string;
+  /** Invalidates the versions of other builds that began earlier. */
+  replacesAll?: boolean;
+}
+
 export class Entries {
   readonly journal: Journal;
   readonly fills = new Fills();
+  readonly counters = new Counters();
+  readonly telemetry: Telemetry;
+  readonly log: Log;
   private readonly settings: Settings;
-  private readonly log: Log;
   private readonly client: Client;
   private readonly processId = randomUUID();
   private readonly pendingWrites = new Map<string, Promise<unknown>>();
@@ -51,12 +69,14 @@ export class Entries {
     const { addresses, timeoutMs } = this.settings;
     if (addresses[0]?.scheme === "memory") throw new TypeError("the handlers for Next.js do not support memory://");
     this.log = new Log(options.name, options.onWarning);
+    this.telemetry = new Telemetry(options, { "scatterhoard.cache": options.name });
+    if (this.telemetry.meter) observeCache(this.telemetry.meter, this, options.name, this.counters);
     this.client = new Client(Link.of({ addresses, timeoutMs, isTracked: false }), this.log);
     this.journal = new Journal(this.settings, this.client, this.log);
   }
 
   /** The keys of Next.js can contain all arguments of a function, so they are hashed. */
-  nameOf(kind: "page" | "data" | "use", ...parts: string[]): string {
+  nameOf(kind: "page" | "built" | "data" | "use", ...parts: string[]): string {
     return `${this.settings.prefix}${kind}:${createHash("sha256").update(JSON.stringify(parts)).digest("base64url")}`;
   }
 
@@ -66,14 +86,25 @@ export class Entries {
   }
 
   /** Reads the entry and the journal in one round trip. Returns nothing if the entry is missing or has expired. */
-  async read<Content>(name: string, readerTags: readonly string[]): Promise<Found<Content> | undefined> {
+  async read<Content>(
+    name: string,
+    readerTags: readonly string[],
+    { digest = "", onMiss }: VersionToRead<Content> = {},
+  ): Promise<Found<Content> | undefined> {
     const pending = this.pendingWrites.get(name);
     if (pending) await within(pending, now() + this.settings.patienceMs);
-    if (!this.journal.isAvailable) return undefined;
-    const [stored, isRefreshed] = await Promise.all([this.send(["HGET", name, "entry"]), this.journal.refresh()]);
-    if (!isRefreshed || !Buffer.isBuffer(stored)) return undefined;
+    if (!this.journal.isAvailable) return onMiss?.(0);
+    const command = ["HMGET", name, `entry${digest}`, `beganAt${digest}`, "beganAt"];
+    const [reply, isRefreshed] = await Promise.all([this.send(command), this.journal.refresh()]);
+    const [stored, ...times] = Array.isArray(reply) ? reply : [];
+    const [ownUs = 0, sharedUs = 0] = times.map(Number);
+    const isCurrent = isRefreshed && Buffer.isBuffer(stored) && ownUs >= sharedUs;
+    return (isCurrent && this.validated<Content>(stored, readerTags)) || onMiss?.(Math.max(ownUs, sharedUs));
+  }
+
+  private validated<Content>(stored: Buffer, readerTags: readonly string[]): Found<Content> | undefined {
     try {
-      const entry = decode(stored, this.settings.types) as Entry<Content> & { position: Position };
+      const entry = copyOf(decode(stored, this.settings.types)) as Entry<Content> & { position: Position };
       const validity = this.journal.validityOf(entry.position, [...entry.tags, ...readerTags]);
       return validity === "expired" ? undefined : { ...entry, isStale: validity === "stale" };
     } catch (error) {
@@ -83,21 +114,30 @@ export class Entries {
   }
 
   /** Like `read`. After a miss, it takes the lease, or waits briefly for the process that has it. */
-  async readOrLease<Content>(name: string, readerTags: readonly string[]): Promise<Found<Content> | undefined> {
-    let found = await this.read<Content>(name, readerTags);
+  async readOrLease<Content>(
+    name: string,
+    readerTags: readonly string[],
+    version?: VersionToRead<Content>,
+  ): Promise<Found<Content> | undefined> {
+    let found = await this.read<Content>(name, readerTags, version);
     if (found) return found;
     const ageMs = await this.send(["EVAL", LEASE_PAGE, 1, name, this.processId, LEASE_KEPT_MS]);
     if (typeof ageMs !== "number") return undefined;
     const deadline = now() + LEASE_WAIT_MS_MAX - ageMs;
     while (!found && now() + POLL_MS < deadline) {
       await sleep(POLL_MS);
-      found = await this.read<Content>(name, readerTags);
+      found = await this.read<Content>(name, readerTags, { digest: version?.digest });
     }
     return found;
   }
 
   /** Returns true if the cluster now has this entry, or one that began later. */
-  async write<Content>(name: string, entry: Entry<Content>, expireSeconds = Infinity): Promise<boolean> {
+  async write<Content>(
+    name: string,
+    entry: Entry<Content>,
+    expireSeconds = Infinity,
+    { digest = "", replacesAll }: VersionToWrite = {},
+  ): Promise<boolean> {
     if (!entry.position || !this.journal.isAvailable) return false;
     let stored;
     try {
@@ -107,7 +147,8 @@ export class Entries {
       return false;
     }
     const ttlMs = Math.ceil(Math.min(expireSeconds, TTL_SECONDS_MAX) * 1000);
-    return typeof (await this.send(["EVAL", STORE_ENTRY, 1, name, stored, entry.beganUs, ttlMs])) === "number";
+    const command = ["EVAL", STORE_ENTRY, 1, name, stored, entry.beganUs, ttlMs, digest, replacesAll ? 1 : 0];
+    return typeof (await this.send(command)) === "number";
   }
 
   /** Lets the reads of this process wait for a write, which must not reject. */

@@ -1,11 +1,13 @@
-/** Connects the handlers to the running Next.js: its release, its phase, its build, and the variables of the process. */
-import { readFileSync, realpathSync } from "node:fs";
+/** Connects the handlers to the running Next.js: its release, its phase, and the variables of the process. */
+import { AsyncResource } from "node:async_hooks";
+import { realpathSync } from "node:fs";
 import { createRequire } from "node:module";
-import path from "node:path";
+import { Unavailable } from "../errors.js";
 import { Log } from "../log.js";
 import { detached, keepAlive, shared } from "../runtime.js";
 import { parseCompression } from "../settings.js";
 import { Entries } from "./entries.js";
+import { TYPES } from "./values.js";
 
 /** Earlier releases may ignore the lifetime that a handler returns with a page. */
 const RELEASE_MIN = "16.4.6";
@@ -15,6 +17,9 @@ const RELEASE_END = "17";
 export interface Durations {
   expire?: number;
 }
+
+/** Runs requests to the cluster in a span, which is a child of the caller's. */
+export type Traced = <T>(operation: string, names: string[], send: () => Promise<T>) => Promise<T>;
 
 /** Throws for an unsupported release. An unknown one, as in a bundle, is accepted. */
 export function checkRelease(release = installedRelease()): void {
@@ -51,28 +56,44 @@ export function disableResultReuse(handler: object): void {
   if (builtIn instanceof Set) builtIn.add(handler);
 }
 
-/** With the option `deploymentId`, all builds have the same `BUILD_ID`. */
-export function buildOf(serverDistDir: string): string {
-  const file = path.join(serverDistDir, "..", "BUILD_ID");
-  return `${shared(file, () => readFileSync(file, "utf8"))}/${process.env.NEXT_DEPLOYMENT_ID ?? ""}`;
+export function isBuilding(): boolean {
+  return process.env.NEXT_PHASE === "phase-production-build";
+}
+
+export function isEnabled(variable: string): boolean {
+  const value = process.env[variable] || "false";
+  if (!/^(true|1|false|0)$/.test(value)) throw new TypeError(`${variable} must be true or false`);
+  return value === "true" || value === "1";
 }
 
 /**
  * Runs a call of a handler, unless there is no cluster to use. It runs outside the request, in which Next.js treats
  * the use of clocks and random numbers as dynamic rendering.
  */
-export async function withEntries<T>(call: (entries: Entries) => Promise<T>): Promise<T | undefined> {
-  if (process.env.NEXT_PHASE === "phase-production-build") return undefined;
-  return detached(() => {
-    const { entries } = shared("next", () => ({ entries: openEntries() }));
-    return entries && keepAlive(call(entries));
-  });
+export async function withEntries<T>(call: (entries: Entries, traced: Traced) => Promise<T>): Promise<T | undefined> {
+  if (isBuilding()) return undefined;
+  const { entries } = detached(() => shared("next", () => ({ entries: openEntries() })));
+  if (!entries) return undefined;
+  const traced = tracedForCaller(entries);
+  return detached(() => keepAlive(call(entries, traced)));
+}
+
+function tracedForCaller({ telemetry, journal }: Entries): Traced {
+  const caller = new AsyncResource("scatterhoard");
+  return async (operation, names, send) => {
+    // No call fails during an outage, but its span does.
+    const sendAndCheck = async () => [await detached(send), journal.isAvailable || new Unavailable("outage")] as const;
+    const [result] = await caller.runInAsyncScope(() => telemetry.request(operation, names, sendAndCheck));
+    return result;
+  };
 }
 
 /** Without durations, entries expire at once. Durations without `expire` only make them stale. */
 export async function invalidate(tags: readonly string[], durations: Durations | undefined): Promise<void> {
   const seconds = durations ? (durations.expire ?? Infinity) : 0;
-  await withEntries((entries) => entries.journal.invalidate(tags, seconds > 0 ? seconds : 0));
+  await withEntries(({ journal }, traced) =>
+    traced("EVAL", [], () => journal.invalidate(tags, seconds > 0 ? seconds : 0)),
+  );
 }
 
 function openEntries(): Entries | undefined {
@@ -80,7 +101,16 @@ function openEntries(): Entries | undefined {
   const urls = process.env.SCATTERHOARD_URL?.match(/[^\s,]+/g);
   const timeoutMs = process.env.SCATTERHOARD_TIMEOUT_MS;
   const compression = parseCompression("SCATTERHOARD_COMPRESSION", process.env.SCATTERHOARD_COMPRESSION || undefined);
-  if (urls) return new Entries({ urls, name, compression, timeoutMs: timeoutMs ? Number(timeoutMs) : undefined });
+  const options = {
+    name,
+    compression,
+    timeoutMs: timeoutMs ? Number(timeoutMs) : undefined,
+    types: TYPES,
+    metrics: isEnabled("SCATTERHOARD_METRICS"),
+    spans: isEnabled("SCATTERHOARD_SPANS"),
+    spanKeys: isEnabled("SCATTERHOARD_SPAN_KEYS"),
+  };
+  if (urls) return new Entries({ urls, ...options });
   new Log(name).warn("nothing is cached, because SCATTERHOARD_URL is not set");
   return undefined;
 }

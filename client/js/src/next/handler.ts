@@ -1,22 +1,13 @@
 /** The `cacheHandler` of Next.js: pages, route handlers, and the data of `fetch` and `unstable_cache`. */
+import { Build, type HandlerContext, stampBuild } from "./build.js";
+import { BuiltPage } from "./built-page.js";
 import { localTime } from "./clock.js";
 import type { Entries, Entry } from "./entries.js";
-import { type Durations, buildOf, invalidate, withEntries } from "./environment.js";
+import { type Durations, type Traced, invalidate, isBuilding, withEntries } from "./environment.js";
+import { type Content, type Hit, type Value, storable, tagsOf } from "./values.js";
 
-/** The fields that the handler uses. `null` is a page that was not found. */
-type Value = { kind: string; headers?: Record<string, unknown>; tags?: string[]; revalidate?: number } | null;
-
-interface Content {
-  value: Value;
-  cacheControl?: { revalidate: number | false; expire?: number };
-}
-
-type Hit = Content & { lastModified: number };
-
-interface HandlerContext {
-  serverDistDir: string;
-  _requestHeaders?: Record<string, unknown>;
-}
+/** Next.js renders the page before it answers. */
+const EXPIRED: Hit = { value: null, lastModified: -1 };
 
 interface GetContext {
   kind: string;
@@ -33,45 +24,61 @@ type Origin = Pick<Entry<Content>, "position" | "beganUs">;
 
 /** Next.js creates objects of this class for each request. */
 export class Handler {
+  /** As in the default handler. The handler for `"use cache"` reads it. */
+  readonly serverDistDir: string;
   readonly #context: HandlerContext;
   /** The render begins after the first `get`. */
   #start?: { localMs: number; serverUs: number };
   readonly #createdMs = localTime();
   readonly #dataKeys = new Set<string>();
+  readonly #builtPages = new Map<string, BuiltPage>();
   /** After a failed render, Next.js stores the old page again. That must not undo an invalidation. */
   readonly #returned = new WeakMap<object, Origin>();
 
   constructor(context: HandlerContext) {
     this.#context = context;
+    this.serverDistDir = context.serverDistDir;
+    if (isBuilding()) stampBuild(context.serverDistDir);
   }
 
   async get(key: string, context: GetContext): Promise<Hit | null> {
-    const hit = await withEntries(async (entries) => {
-      const hit = await (context.kind === "FETCH" ? this.#getData(entries, key, context) : this.#getPage(entries, key));
+    const hit = await withEntries(async (entries, traced) => {
+      const hit = await (context.kind === "FETCH"
+        ? this.#getData(entries, traced, key, context)
+        : this.#getPage(entries, traced, key, context));
+      entries.counters[hit ? "clusterHits" : "misses"]++;
       const localMs = localTime();
       this.#start ??= { localMs, serverUs: entries.journal.clock.toServer(localMs) };
       return hit;
     });
-    return hit ?? null;
+    // After a miss, Next.js would store the 404 of the build, although the page may have been published since.
+    return hit ?? (context.kind === "PAGES" && !isBuilding() && this.#build.isNotFound(key) ? EXPIRED : null);
   }
 
   async set(key: string, value: Value, context: SetContext): Promise<void> {
-    await withEntries(async (entries) => {
+    await withEntries(async (entries, traced) => {
       const isData = value?.kind === "FETCH";
       const name = isData ? entries.nameOf("data", key) : this.#nameOfPage(entries, key);
       const { cacheControl } = context;
-      const tags = tagsOf(value, context);
+      const tags = tagsOf(value, context.tags);
       const modifiedUs = entries.journal.clock.toServer(localTime());
       const entry = {
-        content: { value, cacheControl },
+        content: { value: storable(value), cacheControl },
         tags,
         modifiedUs,
         ...this.#originOf(entries, key, value, tags),
       };
-      const isStored = await entries.announce(name, entries.write(name, entry, cacheControl?.expire));
+      const isOnDemand = Boolean(this.#context._requestHeaders?.["x-prerender-revalidate"]);
+      const isPage = !isData && value?.kind !== "IMAGE";
+      const isRendered = isPage && !(value && this.#returned.has(value));
+      const version = { digest: isPage ? this.#build.digest : "", replacesAll: isRendered && isOnDemand };
+      const write = async () => {
+        if (isRendered) await this.#builtPages.get(key)?.replace({ isOnDemand });
+        return entries.write(name, entry, cacheControl?.expire, version);
+      };
+      const isStored = await entries.announce(name, traced("EVAL", [name], write));
       // `res.revalidate` invalidates only by this write.
-      if (!isStored && this.#context._requestHeaders?.["x-prerender-revalidate"])
-        await entries.journal.invalidate([name], 0);
+      if (!isStored && isOnDemand) await entries.journal.invalidate([name], 0);
     });
   }
 
@@ -83,11 +90,16 @@ export class Handler {
     // Each `get` asks the cluster.
   }
 
+  get #build(): Build {
+    return Build.of(this.serverDistDir);
+  }
+
   /** Data survives a deployment, as in the default cache of Next.js. */
-  async #getData(entries: Entries, key: string, context: GetContext): Promise<Hit | undefined> {
+  async #getData(entries: Entries, traced: Traced, key: string, context: GetContext): Promise<Hit | undefined> {
     this.#dataKeys.add(key);
     const name = entries.nameOf("data", key);
-    const found = await entries.read<Content>(name, [name, ...(context.tags ?? []), ...(context.softTags ?? [])]);
+    const tags = [name, ...(context.tags ?? []), ...(context.softTags ?? [])];
+    const found = await traced("HMGET", [name], () => entries.read<Content>(name, tags));
     if (!found) return undefined;
     const { value } = found.content;
     const lastModified = entries.journal.clock.toLocal(found.modifiedUs);
@@ -95,10 +107,16 @@ export class Handler {
     return { value, lastModified: olderThan(context.revalidate || value?.revalidate || 0) };
   }
 
-  async #getPage(entries: Entries, key: string): Promise<Hit | undefined> {
+  async #getPage(entries: Entries, traced: Traced, key: string, context: GetContext): Promise<Hit | undefined> {
     const name = this.#nameOfPage(entries, key);
-    const found = await entries.readOrLease<Content>(name, [name]);
-    if (!found) return undefined;
+    const built = context.kind === "IMAGE" ? undefined : new BuiltPage(entries, this.#context, key, context);
+    if (built) this.#builtPages.set(key, built);
+    const version = built && { digest: this.#build.digest, onMiss: (renderedUs: number) => built.find(renderedUs) };
+    const found = await traced("HMGET", [name], () => entries.readOrLease<Content>(name, [name], version));
+    if (!found) {
+      built?.watchRender();
+      return undefined;
+    }
     const { value, cacheControl } = found.content;
     if (value) this.#returned.set(value, { position: found.position, beganUs: found.beganUs });
     if (found.isStale) return { value, cacheControl: { ...cacheControl, revalidate: 1 }, lastModified: olderThan(1) };
@@ -106,7 +124,7 @@ export class Handler {
   }
 
   #nameOfPage(entries: Entries, key: string): string {
-    return entries.nameOf("page", buildOf(this.#context.serverDistDir), key);
+    return entries.nameOf("page", this.#build.id, key);
   }
 
   #originOf(entries: Entries, key: string, value: Value, tags: string[]): Origin {
@@ -122,11 +140,6 @@ export class Handler {
       beganUs: start?.serverUs ?? clock.toServer(this.#createdMs),
     };
   }
-}
-
-function tagsOf(value: Value, context: SetContext): string[] {
-  const header = value?.headers?.["x-next-cache-tags"];
-  return [...(typeof header === "string" ? header.split(",") : []), ...(context.tags ?? []), ...(value?.tags ?? [])];
 }
 
 /** Next.js serves an entry that is older than its `revalidate`, and renders it again in the background. */

@@ -9,7 +9,7 @@
 import { randomUUID } from "node:crypto";
 import type { Client, SendOptions } from "../connection/client.js";
 import { type Command, type Reply, textOf } from "../connection/resp.js";
-import { CacheError, Refused, WrongServer } from "../errors.js";
+import { CacheError, NotDone, Refused, WrongServer } from "../errors.js";
 import type { Log } from "../log.js";
 import { now, sleep } from "../runtime.js";
 import type { Settings } from "../settings.js";
@@ -18,6 +18,8 @@ import { type JournalRecord, Mirror, type Position, type Validity } from "./mirr
 import { APPEND_TO_JOURNAL, READ_JOURNAL } from "./scripts.js";
 
 const RECORDS_COUNT_MAX = 100_000;
+/** Trimming leaves this many. */
+const TRIMMED_COUNT = RECORDS_COUNT_MAX * 0.99;
 /** Records per script, so that it delays other clients only briefly. */
 const PAGE_RECORDS_MAX = 1000;
 const RETRY_MS = 250;
@@ -59,13 +61,27 @@ export class Journal {
     return isRead;
   }
 
-  /** Also considers the invalidations of this process that are not confirmed yet. */
+  /**
+   * Returns the position for the pages of a build, unless records since then may have been trimmed. The floor of a
+   * journal that was never trimmed is its creation. Whether another journal was lost before that is unknown.
+   */
+  positionOfBuild(beganUs: number): Position | undefined {
+    const { floor, position, recordsCount } = this.mirror;
+    if (beganUs < floor && recordsCount >= TRIMMED_COUNT) return undefined;
+    return { epoch: position.epoch, score: Math.max(floor, Math.min(beganUs, position.score)) };
+  }
+
   validityOf(position: Position, tags: readonly string[]): Validity {
+    return this.isRecovering || !this.mirror.isComplete ? "expired" : this.knownValidityOf(position, tags);
+  }
+
+  /** Considers the records that were read so far, and the invalidations of this process that are not confirmed yet. */
+  knownValidityOf(position: Position, tags: readonly string[]): Validity {
     const validity = this.mirror.validityOf(position, tags, this.clock.toServer(localTime()));
     const durations = tags
       .flatMap((tag) => [this.queued.get(tag), this.sent.get(tag)])
       .filter((it) => it !== undefined);
-    if (validity === "expired" || durations.includes(0) || this.mustDelete || this.isRecovering) return "expired";
+    if (validity === "expired" || durations.includes(0) || this.mustDelete) return "expired";
     return durations.length > 0 ? "stale" : validity;
   }
 
@@ -93,7 +109,10 @@ export class Journal {
     let reply: Reply = null;
     while (!mustDelete && members.length > 0 && !(reply instanceof CacheError)) {
       const page = members.splice(0, PAGE_RECORDS_MAX);
-      reply = await this.send(["EVAL", APPEND_TO_JOURNAL, 1, this.key, RECORDS_COUNT_MAX, ...page]);
+      const command = ["EVAL", APPEND_TO_JOURNAL, 1, this.key, RECORDS_COUNT_MAX, ...page];
+      reply = await this.send(command);
+      // Built pages need the records even if there is no entry. A read creates the journal.
+      if (reply === 0) reply = (await this.readPage()) ? await this.send(command) : new NotDone("there is no journal");
     }
     // A cluster without free memory refuses records, but still serves the old entries to other instances.
     if (mustDelete || reply instanceof Refused) reply = await this.send(["DEL", this.key]);

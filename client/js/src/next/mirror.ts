@@ -33,7 +33,9 @@ export class Mirror {
   position: Position = { epoch: "", score: 0 };
   /** False while further pages must be read. */
   isComplete = false;
-  private floor = 0;
+  floor = 0;
+  /** The different records that this process has read in this epoch, including those trimmed since. */
+  recordsCount = 0;
   /** The last record for each duration: a later `"max"` must not undo an immediate expiry. */
   private readonly recordsByTag = new Map<string, JournalRecord[]>();
   private history: { sinceMs: number; position: Position }[] = [];
@@ -48,8 +50,10 @@ export class Mirror {
     const isContiguous = page.from <= score;
     for (const record of isContiguous ? page.records : []) {
       if (record.score <= score) continue;
-      const others = this.recordsByTag.get(record.tag)?.filter((it) => it.expireSeconds !== record.expireSeconds);
-      this.recordsByTag.set(record.tag, [record].concat(others ?? []));
+      const earlier = this.recordsByTag.get(record.tag) ?? [];
+      const others = earlier.filter((it) => it.expireSeconds !== record.expireSeconds);
+      this.recordsByTag.set(record.tag, [record].concat(others));
+      if (others.length === earlier.length) this.recordsCount++;
       score = record.score;
     }
     this.isComplete = isContiguous && page.isLast;
@@ -62,7 +66,7 @@ export class Mirror {
   }
 
   validityOf(position: Position, tags: readonly string[], serverUs: number): Validity {
-    if (!this.isComplete || position.epoch !== this.position.epoch || position.score < this.floor) return "expired";
+    if (position.epoch !== this.position.epoch || position.score < this.floor) return "expired";
     const later = tags.flatMap((tag) => this.recordsByTag.get(tag) ?? []).filter((it) => it.score > position.score);
     // A score can be ahead of the clock.
     if (later.some((it) => Math.max(0, serverUs - it.score) >= it.expireSeconds * 1e6)) return "expired";
@@ -78,6 +82,7 @@ export class Mirror {
   private reset(epoch: string): void {
     this.position = { epoch, score: 0 };
     this.floor = 0;
+    this.recordsCount = 0;
     this.recordsByTag.clear();
     this.history = [];
   }

@@ -23,7 +23,7 @@ return {now, head[1], floor, from, page}`;
 
 /**
  * Arguments: the maximum number of records, and members. Trimming removes one percent more than it must, because each
- * new floor costs the mirrors a sweep. A missing journal needs no record: all entries are then invalid.
+ * new floor costs the mirrors a sweep. Returns 0 if the journal is missing.
  */
 export const APPEND_TO_JOURNAL = `${CLOCK}
 local score = tonumber(redis.call('ZRANGE', KEYS[1], -1, -1, 'WITHSCORES')[2])
@@ -41,12 +41,35 @@ if excess > 0 then
 end
 return 1`;
 
-/** Arguments: the entry, the time at which its render began, and its milliseconds to live. It ends the lease. */
+/** Versions of one page. With an id that never changes, each deployment adds one. */
+const BUILDS_COUNT_MAX = 16;
+
+/**
+ * Arguments: the entry, the time at which its render began, its milliseconds to live, the digest of its build, and 1 if
+ * it replaces the versions of all builds. It ends the lease.
+ *
+ * The names of the fields `entry` and `beganAt` end with the digest. A version is invalid if it began before the plain
+ * `beganAt`. Release 0.1.4 has only the plain fields, so `res.revalidate` works in both directions.
+ */
 export const STORE_ENTRY = `
+local function beganAt(digest) return tonumber(redis.call('HGET', KEYS[1], 'beganAt' .. digest) or 0) end
+local began, digest = tonumber(ARGV[2]), ARGV[4]
 redis.call('HDEL', KEYS[1], 'leasedAt', 'owner')
-if tonumber(redis.call('HGET', KEYS[1], 'beganAt') or 0) > tonumber(ARGV[2]) then return 0 end
-redis.call('HSET', KEYS[1], 'entry', ARGV[1], 'beganAt', ARGV[2])
+if beganAt('') > began then return 0 end
+if ARGV[5] == '1' then
+  redis.call('HSET', KEYS[1], 'beganAt', ARGV[2])
+  redis.call('HDEL', KEYS[1], 'entry')
+end
+if beganAt(digest) > began then return 0 end
+redis.call('HSET', KEYS[1], 'entry' .. digest, ARGV[1], 'beganAt' .. digest, ARGV[2])
 redis.call('PEXPIRE', KEYS[1], ARGV[3])
+local count, oldest = 0, digest
+for _, field in ipairs(redis.call('HKEYS', KEYS[1])) do
+  local other = string.match(field, '^entry(.+)')
+  if other then count = count + 1 end
+  if other and beganAt(other) < beganAt(oldest) then oldest = other end
+end
+if count > ${BUILDS_COUNT_MAX} then redis.call('HDEL', KEYS[1], 'entry' .. oldest, 'beganAt' .. oldest) end
 return 1`;
 
 /**

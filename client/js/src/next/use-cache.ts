@@ -1,9 +1,10 @@
 /** The handler for `"use cache"`, in the option `cacheHandlers` of Next.js. */
 import { buffer } from "node:stream/consumers";
 import { startTimer } from "../runtime.js";
+import { Build } from "./build.js";
 import { localTime } from "./clock.js";
 import type { Entries } from "./entries.js";
-import { type Durations, invalidate, withEntries } from "./environment.js";
+import { type Durations, type Traced, invalidate, withEntries } from "./environment.js";
 
 /** In seconds. */
 interface CacheLife {
@@ -23,11 +24,12 @@ interface Content extends CacheLife {
   bytes: Buffer;
 }
 
-/** The keys already contain the id of the build. */
 export const useCacheHandler = {
   get(key: string, softTags: string[] = []): Promise<CacheEntry | undefined> {
-    return withEntries(async (entries) => {
-      const found = await entries.read<Content>(entries.nameOf("use", key), softTags);
+    return withEntries(async (entries, traced) => {
+      const name = nameOf(entries, key);
+      const found = await traced("HMGET", [name], () => entries.read<Content>(name, softTags));
+      entries.counters[found ? "clusterHits" : "misses"]++;
       if (!found) return undefined;
       const { bytes, ...life } = found.content;
       return {
@@ -43,9 +45,9 @@ export const useCacheHandler = {
   async set(key: string, pendingEntry: Promise<CacheEntry>): Promise<void> {
     // Next.js reports the errors of a render.
     const rendered = pendingEntry.catch(() => undefined);
-    await withEntries((entries) => {
-      const name = entries.nameOf("use", key);
-      const written = rendered.then((entry) => entry && write(entries, name, entry));
+    await withEntries((entries, traced) => {
+      const name = nameOf(entries, key);
+      const written = rendered.then((entry) => entry && write(entries, traced, name, entry));
       return entries.announce(name, written);
     });
   },
@@ -61,7 +63,18 @@ export const useCacheHandler = {
   getExpiration: (): Promise<number> => Promise.resolve(Infinity),
 };
 
-async function write(entries: Entries, name: string, entry: CacheEntry): Promise<void> {
+/**
+ * Adds the digest of the build to a key that has its id. Other keys are meant to survive a deployment. Next.js gives
+ * this handler no folder, but publishes the other handler at each request.
+ */
+function nameOf(entries: Entries, key: string): string {
+  const { __incrementalCache } = globalThis as { __incrementalCache?: { cacheHandler?: { serverDistDir?: string } } };
+  const folder = __incrementalCache?.cacheHandler?.serverDistDir;
+  const build = folder ? Build.of(folder) : undefined;
+  return entries.nameOf("use", build?.isNamedIn(key) ? key + build.digest : key);
+}
+
+async function write(entries: Entries, traced: Traced, name: string, entry: CacheEntry): Promise<void> {
   const { tags, timestamp, stale, revalidate, expire } = entry;
   const position = entries.positionOf(tags, timestamp);
   const fill = entries.fills.add(tags, timestamp);
@@ -70,7 +83,8 @@ async function write(entries: Entries, name: string, entry: CacheEntry): Promise
   if (bytes) {
     const beganUs = entries.journal.clock.toServer(timestamp);
     const content: Content = { bytes, stale, revalidate, expire };
-    await entries.write(name, { content, tags, position, beganUs, modifiedUs: beganUs }, expire);
+    const stored = { content, tags, position, beganUs, modifiedUs: beganUs };
+    await traced("EVAL", [name], () => entries.write(name, stored, expire));
   }
   // Next.js lets renders join until it has seen the end of `set`, which takes further promises.
   startTimer(0, () => entries.fills.end(fill, localTime()));

@@ -2,8 +2,11 @@
 import { readFileSync } from "node:fs";
 import { ROOT } from "./servers.js";
 
-const page = readFileSync(`${ROOT}/docs/library/javascript.md`, "utf8");
-const blocks = Array.from(page.matchAll(/```js\n(.*?)```/gs), ([, code]) => code);
+function blocksOf(page) {
+  const text = readFileSync(`${ROOT}/docs/library/${page}.md`, "utf8");
+  return Array.from(text.matchAll(/```(?:js|python)\n(.*?)```/gs), ([, code]) => code);
+}
 
-export const nextConfig = blocks.find((code) => code.startsWith("// next.config.js"));
-export const programs = blocks.filter((code) => code !== nextConfig);
+/** Returns the example whose first line names this file. */
+export const exampleOf = (page, file) => blocksOf(page).find((code) => code.split("\n")[0].endsWith(` ${file}`));
+export const programs = blocksOf("javascript");

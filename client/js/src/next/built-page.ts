@@ -1,0 +1,75 @@
+/**
+ * Decides whether the page that `next build` has rendered may answer a miss.
+ *
+ * It counts as an entry that began with the build. The key of a later render can be evicted, so the journal records
+ * that the built page was replaced.
+ */
+import { messageOf } from "../log.js";
+import { Build, type HandlerContext } from "./build.js";
+import type { Entries, Found } from "./entries.js";
+import { isEnabled } from "./environment.js";
+import { onFailure } from "./failures.js";
+import { type Content, type Hit, tagsOf } from "./values.js";
+
+const OPTION = "SCATTERHOARD_BUILT_PAGES";
+
+export class BuiltPage {
+  private readonly build: Build;
+
+  constructor(
+    private readonly entries: Entries,
+    private readonly handlerContext: HandlerContext,
+    private readonly key: string,
+    private readonly context: object,
+  ) {
+    this.build = Build.of(handlerContext.serverDistDir);
+  }
+
+  /** `renderedUs` is the start of the last render that the cluster knows. */
+  async find(renderedUs = 0): Promise<Found<Content> | undefined> {
+    const { journal } = this.entries;
+    const { beganUs, failedKeys } = this.build;
+    if (!isEnabled(OPTION) || renderedUs > beganUs) return undefined;
+    const page = await this.read();
+    if (!page) return undefined;
+    const { lastModified, ...content } = page;
+    const tags = tagsOf(content.value);
+    const position = journal.positionOfBuild(beganUs);
+    const validity = position ? journal.knownValidityOf(position, [...tags, this.tag]) : "expired";
+    // A process that has never read the journal knows no invalidation, so the page is only its last resort.
+    if (validity === "expired" || !(journal.mirror.isComplete || failedKeys.has(this.key))) return undefined;
+    const modifiedUs = journal.clock.toServer(lastModified);
+    return { content, tags, position, beganUs, modifiedUs, isStale: validity === "stale" };
+  }
+
+  /** Records a new render. One on demand counts without the option too, because other instances may have it. */
+  async replace({ isOnDemand }: { isOnDemand: boolean }): Promise<void> {
+    if (await (isOnDemand ? this.read() : this.find())) await this.entries.journal.invalidate([this.tag], 0);
+  }
+
+  /** Must be called when Next.js is about to render the page. */
+  watchRender(): void {
+    onFailure(this.handlerContext._requestHeaders, () => void this.recordFailure());
+  }
+
+  /** It is the same for all builds, so the journal has at most one record for each path. */
+  private get tag(): string {
+    return this.entries.nameOf("built", this.key);
+  }
+
+  private async recordFailure(): Promise<void> {
+    if (!(await this.read())) return;
+    this.build.failedKeys.add(this.key);
+    if (isEnabled(OPTION)) return;
+    this.entries.log.warnOnce(
+      `a built page failed to render again; if it needs files or variables of the build, set ${OPTION}=true`,
+    );
+  }
+
+  private read(): Promise<Hit | null> {
+    return this.build.readPage(this.handlerContext, this.key, this.context).catch((error) => {
+      this.entries.log.warnOnce(`a built page cannot be read: ${messageOf(error)}`);
+      return null;
+    });
+  }
+}
