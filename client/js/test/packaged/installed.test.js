@@ -1,26 +1,20 @@
-// Installs the tarball of `npm pack` in a copy of this folder, outside the checkout. Run `npm ci` here first.
 import assert from "node:assert/strict";
 import fs from "node:fs";
 import { after, test } from "node:test";
 import { run } from "../support/caches.js";
-import { nextConfig } from "../support/manual.js";
-import { FOLDER, Node, PATIENCE_MS, PORT, ROOT, Server, until } from "../support/servers.js";
+import { FOLDER, PATIENCE_MS, PORT, ROOT, Server, until } from "../support/servers.js";
+import { WITH_SDK, cwd, env, node, scrape, spansOf } from "./application.js";
 
-const cwd = `${FOLDER}/application`;
-fs.cpSync(import.meta.dirname, cwd, { recursive: true, verbatimSymlinks: true });
-const tarball = await run("npm", ["pack", "--silent", "--pack-destination", cwd]);
-await run("npm", ["install", "--offline", "--ignore-scripts", "--no-audit", `./${tarball}`], { cwd });
-
-const node = await new Node(0).ready();
 after(() => node.kill());
 
-const env = {
-  ...process.env,
-  SCATTERHOARD_URL: `${node.url}/1`,
-  SCATTERHOARD_TIMEOUT_MS: PATIENCE_MS,
-  NEXT_TELEMETRY_DISABLED: "1",
-};
 const tool = (name, ...args) => run(`${cwd}/node_modules/.bin/${name}`, args, { cwd, env });
+
+test("the tarball has its README and the licences of the project", () => {
+  const installed = (name) => fs.readFileSync(`${cwd}/node_modules/scatterhoard/${name}`, "utf8");
+  assert.match(installed("README.md"), /^## Install$/m);
+  for (const name of ["LICENSE-MIT", "LICENSE-APACHE"])
+    assert.equal(installed(name), fs.readFileSync(`${ROOT}/${name}`, "utf8"));
+});
 
 test("the declarations fit a strict program", async () => {
   const modules = `${ROOT}/client/js/node_modules`;
@@ -45,8 +39,10 @@ test("minified bundles of esbuild work", async () => {
 });
 
 test("the package works under Jest, with fake timers", async () => {
-  const report = JSON.parse(await tool("jest", "--json", "--testRegex=users/jest.cjs", `--testTimeout=${PATIENCE_MS}`));
-  assert.equal(report.numPassedTests, 3);
+  const report = JSON.parse(
+    await tool("jest", "--json", "--detectOpenHandles", "--testRegex=users/jest.cjs", `--testTimeout=${PATIENCE_MS}`),
+  );
+  assert.deepEqual([report.numPassedTests, report.openHandles], [3, []]);
 });
 
 test("the store passes the suite of Keyv", async (t) => {
@@ -56,39 +52,37 @@ test("the store passes the suite of Keyv", async (t) => {
   assert.ok(report.success && report.numPassedTests > 0);
 });
 
-test("two instances of Next.js share pages, data and invalidations", async (t) => {
-  fs.writeFileSync(`${cwd}/site/manual.cjs`, nextConfig);
-  await run(`${cwd}/node_modules/.bin/next`, ["build"], { cwd: `${cwd}/site`, env });
-  const rules = "~next:* +select +hoard.probe +eval +time +del +pexpire +@hash +@sortedset";
-  await node.ask("ACL", "SETUSER", "site", "on", ">secret", ...rules.split(" "));
+test("an SDK of OpenTelemetry receives the metrics and spans of a NestJS service", async (t) => {
+  const flags = "--strict --skipLibCheck --experimentalDecorators --module nodenext --types node users/service.cts";
+  await run(`${ROOT}/client/js/node_modules/.bin/tsc`, flags.split(" "), { cwd });
+  const url = `http://127.0.0.1:${PORT + 6}`;
+  const service = new Server(process.execPath, ["users/service.cjs"], {
+    cwd,
+    env: { ...env, ...WITH_SDK, PORT: PORT + 6 },
+  });
+  t.after(() => service.kill());
+  await service.waitFor(`${url}/ready`);
+  for (let count = 0; count < 3; count++) assert.equal(await (await fetch(`${url}/users/secret`)).text(), "Hello Ada");
 
-  async function startInstance(port) {
-    fs.cpSync(`${cwd}/site/.next/standalone`, `${FOLDER}/${port}`, { recursive: true });
-    const own = { HOSTNAME: "127.0.0.1", PORT: port, SCATTERHOARD_URL: `redis://site:secret@127.0.0.1:${node.port}/1` };
-    const server = new Server(process.execPath, [`${FOLDER}/${port}/site/server.js`], { env: { ...env, ...own } });
-    t.after(() => server.kill());
-    await server.waitFor(`http://127.0.0.1:${port}/middleware`);
-    return (path, options) => fetch(`http://127.0.0.1:${port}${path}`, options).then((reply) => reply.text());
+  const series = (await scrape()).replaceAll(/,otel_scope_\w+="[^"]*"/g, "").split("\n");
+  for (const line of [
+    'scatterhoard_cache_hits_total{cache="nest",level="cluster"} 2',
+    'scatterhoard_cache_hits_total{cache="user",level="total"} 2',
+    'scatterhoard_cache_loads_total{cache="user"} 1',
+    'scatterhoard_cache_load_duration_seconds_count{cache="user"} 1',
+    'scatterhoard_queue_operations_total{queue="default",outcome="accepted"} 3',
+  ]) {
+    assert.ok(series.includes(line), `${line} is not in:\n${series.join("\n")}`);
   }
-  const [first, second] = [await startInstance(PORT + 6), await startInstance(PORT + 7)];
 
-  const late = JSON.parse(await first("/late", { method: "POST", body: `http://127.0.0.1:${PORT + 7}` }));
-  assert.notEqual(late.nested, late.invalidated);
-
-  for (const path of ["/page/a", "/data/b"]) {
-    const read = async (instance) => /render-[\w-]{36}/.exec(await instance(path))[0];
-    const sharedRenderAfter = (old) =>
-      until(async () => {
-        const render = await read(second);
-        return render !== old && render === (await read(first)) && render;
-      });
-    let render = await sharedRenderAfter(undefined);
-    const tag = path.at(-1);
-    for (const invalidation of [{ tag, profile: { expire: 0 } }, { tag, profile: "max" }, { path }]) {
-      await first("/invalidate", { method: "POST", body: JSON.stringify(invalidation) });
-      render = await sharedRenderAfter(render);
-    }
-  }
+  const isRequest = (span) => JSON.stringify(span?.attributes ?? {}).includes("/users/secret");
+  await until(() => spansOf(service).filter(isRequest).length === 3);
+  const own = spansOf(service).filter((it) => it.name.startsWith("scatterhoard."));
+  const sources = own.map(({ attributes }) => attributes["scatterhoard.cache"] ?? attributes["scatterhoard.queue"]);
+  assert.deepEqual(new Set(sources), new Set(["nest", "user", "default"]));
+  for (const span of own) assert.ok(isRequest(span.parent), JSON.stringify(span));
+  assert.equal(spansOf(service).find((it) => it.name === "query").parent.name, "scatterhoard.load");
+  assert.doesNotMatch(JSON.stringify(own.map((it) => it.attributes)), /secret|Ada|Hello/);
 });
 
 test("an old release of Next.js gets a clear message", async () => {

@@ -1,4 +1,10 @@
 // The test creates this file from the manual.
-import manual from "./manual.cjs";
+const { default: manual } = await import(process.env.MANUAL_CONFIG);
 
-export default { ...manual, cacheComponents: true, output: "standalone", experimental: { cpus: 1 } };
+export default {
+  ...manual,
+  cacheComponents: true,
+  generateBuildId: () => "same",
+  output: "standalone",
+  experimental: { cpus: 1, durableUseCacheEntries: false },
+};

@@ -1,4 +1,5 @@
 import { cacheLife, cacheTag } from "next/cache";
+import { read } from "./source.js";
 
 /** Each execution has another result, so equal results come from the cache. */
 export async function renderId(tag) {
@@ -6,4 +7,11 @@ export async function renderId(tag) {
   cacheTag(tag);
   cacheLife("days");
   return `render-${crypto.randomUUID()}`;
+}
+
+export async function readCached(name) {
+  "use cache";
+  cacheTag(name);
+  cacheLife("days");
+  return `[[${read(name)}]]`;
 }

@@ -2,7 +2,7 @@ import { Keyv } from "keyv";
 import { Cache, Json, KeyvScatterhoard, Table, Writes } from "scatterhoard";
 
 async function main() {
-  const options = { urls: process.env.SCATTERHOARD_URL!, name: "typed", timeoutMs: 90_000 };
+  const options = { urls: process.env.SCATTERHOARD_URL!, name: "typed", timeoutMs: 90_000, spans: true };
   const users = new Cache<{ name: string }>(options);
   const select = async (_database: object, name: string) => ({ name });
   const byName = users.cached("byName", select, { key: (_, name) => name, tags: () => ["users"] });

@@ -1,0 +1,5 @@
+import { readCached } from "../../render.js";
+
+export async function GET() {
+  return new Response(await readCached("feed"));
+}
