@@ -89,7 +89,9 @@ mod refresh_ahead;
 mod settings;
 mod single_flight;
 mod source;
+mod spans;
 mod tag_index;
+mod verify;
 mod write;
 
 use std::fmt;

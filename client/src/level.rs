@@ -124,6 +124,17 @@ pub trait ClusterLevel: Send + Sync + 'static {
     /// See [`Error`]. Some entries may have been invalidated; a retry is safe.
     fn invalidate_tags<'a>(&'a self, tags: &'a [Bytes]) -> BoxFuture<'a, Result<(), Error>>;
 
+    /// Removes all entries whose keys begin with this prefix, and invalidates the tokens of all such keys.
+    ///
+    /// # Errors
+    /// As [`Self::invalidate_tags`]. The default returns [`Error::WrongServer`], which a cache does not retry.
+    fn invalidate_prefix<'a>(&'a self, prefix: &'a [u8]) -> BoxFuture<'a, Result<(), Error>> {
+        let _ = prefix;
+        let reason =
+            "this cluster level cannot clear a cache; give all values a tag, and invalidate that";
+        std::future::ready(Err(Error::WrongServer(reason.to_owned()))).boxed()
+    }
+
     /// Returns true if a cached value with this validator may be served now. Call it after the value was
     /// found.
     fn may_serve(&self, validator: &Validator, now: MonotonicNanos) -> bool;

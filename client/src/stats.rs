@@ -84,6 +84,8 @@ struct Counted {
     loads: AtomicU64,
     load_failures: AtomicU64,
     degraded_loads: AtomicU64,
+    verifications: AtomicU64,
+    mismatches: AtomicU64,
 }
 
 /// Counts of a cache, in total or since the previous report.
@@ -104,6 +106,16 @@ pub struct Counts {
     pub degraded_loads: u64,
     /// Values evicted from the near level because it was full.
     pub evictions: u64,
+}
+
+/// Results of [`verify`](crate::cache::Builder::verify) since the cache was created.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VerifyCounts {
+    /// Cached values that were compared with the result of their loader. These loads are not in [`Counts`].
+    pub verifications: u64,
+    /// Those that differed, and were still cached after the delay.
+    pub mismatches: u64,
 }
 
 /// Results of reads.
@@ -139,6 +151,11 @@ pub trait StatsHandler: Send + Sync + 'static {
 
     /// Processes a report. Should be fast: it runs on the runtime of the cache.
     fn report(&self, report: &StatsReport<'_>);
+
+    /// Processes the results of verifications, after each report.
+    fn report_verifications(&self, cache: &str, ever: VerifyCounts) {
+        let _ = (cache, ever);
+    }
 
     /// Processes the duration of one call of the source, as soon as it has succeeded or failed. Must be fast: the
     /// callers of the cache wait for it.
@@ -240,6 +257,25 @@ impl Stats {
         self.increment(|counters| &counters.degraded_loads);
     }
 
+    pub(crate) fn verified(&self) {
+        self.increment(|counters| &counters.verifications);
+    }
+
+    pub(crate) fn mismatched(&self) {
+        self.increment(|counters| &counters.mismatches);
+    }
+
+    /// Current results of verifications.
+    #[must_use]
+    pub fn verify_counts(&self) -> VerifyCounts {
+        let mut counts = VerifyCounts::default();
+        for counters in self.counters.iter().flat_map(ThreadLocal::iter) {
+            counts.verifications += counters.verifications.load(Ordering::Relaxed);
+            counts.mismatches += counters.mismatches.load(Ordering::Relaxed);
+        }
+        counts
+    }
+
     /// Current counts, without evictions, which the near level counts.
     #[must_use]
     pub fn counts(&self) -> Counts {
@@ -271,6 +307,7 @@ impl Stats {
             let total = self.counts_with(near);
             let (recent, period) = (total.since(&previous), now - last_report_at);
             handler.report(&StatsReport { cache: &self.cache, recent, period, ever: total, near });
+            handler.report_verifications(&self.cache, self.verify_counts());
             (last_report_at, previous) = (now, total);
         }
     }

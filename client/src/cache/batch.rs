@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
+use tracing::Instrument as _;
 
 use super::error::{LoadError, Reason};
 use super::event::EventKind;
@@ -39,8 +40,13 @@ pub(crate) async fn run_batch<K: Key, V: Send + Sync + 'static>(
     let keys: Vec<_> = tasks.iter().map(|task| task.key().clone()).collect();
     let waiters_by_task: Vec<_> = tasks.iter().map(LoadTask::take_new_waiters).collect();
     let lookups = single_flight.levels.lookup_many(&keys).await;
+    let hits = keys.iter().zip(&lookups).filter(|(_, it)| matches!(it, Ok(CacheLookup::Fresh(_))));
+    single_flight.sample_batch(hits.map(|(key, _)| key), &loader);
     let (mut missing, mut degraded) = (Vec::new(), Vec::new());
-    for ((task, waiters), lookup) in tasks.into_iter().zip(waiters_by_task).zip(lookups) {
+    for ((task, mut waiters), lookup) in tasks.into_iter().zip(waiters_by_task).zip(lookups) {
+        if matches!(lookup, Ok(CacheLookup::Fresh(_))) {
+            drop_own_loaders(&mut waiters, &options);
+        }
         match lookup {
             Ok(CacheLookup::Load(fill_right)) => {
                 missing.push(MissingKey { task, waiters, fill_right: Some(fill_right) })
@@ -87,8 +93,9 @@ async fn answer_absent_keys<K: Key, V: Send + Sync + 'static>(
         let MissingKey { task, waiters, fill_right } = key;
         match fill_right {
             Some(fill_right) if is_absent => {
+                let span = single_flight.levels.parent_span();
                 tokio::spawn(async move {
-                    task.answer_absent(waiters, fill_right).await;
+                    task.answer_absent(waiters, fill_right).instrument(span).await;
                     task.run().await;
                 });
             }
@@ -110,9 +117,7 @@ async fn load_batch<K: Key, V: Send + Sync + 'static>(
     for key in &mut missing {
         key.waiters.extend(key.task.take_new_waiters());
         key.waiters.retain(Waiter::is_waiting);
-        // The batch replaces the loaders of its own call.
-        let own = key.waiters.iter_mut().filter(|waiter| Arc::ptr_eq(&waiter.options, &options));
-        own.for_each(|waiter| drop(waiter.loader()));
+        drop_own_loaders(&mut key.waiters, &options);
     }
     for key in missing {
         if key.waiters.is_empty() {
@@ -141,15 +146,22 @@ async fn load_batch<K: Key, V: Send + Sync + 'static>(
             kind: EventKind::SetByMany,
             is_error_shared,
         };
+        let span = single_flight.levels.parent_span();
         // One task per key: a codec that panics for one value must not affect the others.
         tokio::spawn(async move {
-            key.task.finish(key.waiters, key.fill_right, loaded).await;
+            key.task.finish(key.waiters, key.fill_right, loaded).instrument(span).await;
             // The next round may need the permit of this batch.
             tokio::spawn(key.task.run());
         })
     });
     join_all(tasks).await;
     Some(source_result)
+}
+
+/// The batch replaces the loaders of its own call, for loads and for verifications.
+fn drop_own_loaders<V>(waiters: &mut [Waiter<V>], options: &Arc<LoadOptions>) {
+    let own = waiters.iter_mut().filter(|waiter| Arc::ptr_eq(&waiter.options, options));
+    own.for_each(|waiter| drop(waiter.loader()));
 }
 
 /// Takes the outcome for one key from that of its batch.

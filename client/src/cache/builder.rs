@@ -19,7 +19,9 @@ use super::levels::{ClusterTier, Levels, Weigher};
 use super::refresh_ahead::RefreshRegistry;
 use super::settings::CacheSettings;
 use super::single_flight::SingleFlight;
+use super::spans::{Spans, TracedLevel};
 use super::tag_index::TagIndex;
+use super::verify::{Equality, Verifier};
 use super::{Cache, Key, memory_size};
 use crate::background::OwnedTask;
 use crate::bloom::{BloomGuard, FilterBackend, KeyGuard};
@@ -62,6 +64,10 @@ pub struct Builder<K: Key, V> {
     settings: CacheSettings,
     seed: Option<u64>,
     has_stats: bool,
+    has_spans: bool,
+    has_span_keys: bool,
+    /// Set by `verify`, so that other caches need no `PartialEq`.
+    are_equal: Equality<V>,
     handlers: Vec<Arc<dyn StatsHandler>>,
     key: PhantomData<K>,
 }
@@ -80,6 +86,9 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
             settings: CacheSettings::default(),
             seed: None,
             has_stats: true,
+            has_spans: false,
+            has_span_keys: false,
+            are_equal: |_, _| true,
             handlers: Vec::new(),
             key: PhantomData,
         }
@@ -338,7 +347,52 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
         self
     }
 
-    /// Seed of the random numbers for the jitter, for reproducible tests.
+    /// Creates spans of `tracing` at the level `INFO`: `scatterhoard.load` around each loader, and
+    /// `scatterhoard.request` around each request to the cluster level. A near hit has none. Their fields
+    /// follow the conventions of OpenTelemetry, and contain no keys, values or messages of errors.
+    #[must_use]
+    pub fn spans(mut self) -> Self {
+        self.has_spans = true;
+        self
+    }
+
+    /// Adds the field `scatterhoard.key` to the [spans](Self::spans): the first key, with its prefix.
+    #[must_use]
+    pub fn span_keys(mut self) -> Self {
+        self.has_span_keys = true;
+        self
+    }
+
+    /// Share of the fresh hits, from 0 to 1, that also run their loader and compare its result. A difference
+    /// is [counted](Stats::verify_counts) if the same entry is still cached after [`Self::verify_delay`], and
+    /// the first one is logged. Nothing is removed, and no call waits or fails. Default: 0.
+    ///
+    /// The loader runs in a separate task: it must have no side effects, and need no task-locals.
+    #[must_use]
+    pub fn verify(mut self, share: f64) -> Self
+    where
+        V: PartialEq,
+    {
+        self.settings.verify = share;
+        self.are_equal = V::eq;
+        self
+    }
+
+    /// Time that an invalidation may take after a change of the source; see [`Self::verify`]. Default: 5 s.
+    #[must_use]
+    pub fn verify_delay(mut self, delay: Duration) -> Self {
+        self.settings.verify_delay = delay;
+        self
+    }
+
+    /// Maximum number of concurrent loaders of [`Self::verify`]. Further samples are skipped. Default: 2.
+    #[must_use]
+    pub fn verify_concurrency(mut self, count: usize) -> Self {
+        self.settings.verify_concurrency = count;
+        self
+    }
+
+    /// Seed of the random numbers for the jitter and for samples, for reproducible tests.
     #[must_use]
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
@@ -349,18 +403,21 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
     ///
     /// # Errors
     /// See [`BuildError`].
-    pub fn build(self) -> Result<Cache<K, V>, BuildError> {
+    pub fn build(mut self) -> Result<Cache<K, V>, BuildError> {
         if self.near.is_none() && self.cluster.is_none() {
             return Err(BuildError::NoLevel);
         }
         if let Some(reason) = self.settings.first_invalid() {
             return Err(BuildError::Setting(reason));
         }
-        let name = self.prefix.unwrap_or_else(|| self.name.clone());
+        let name = self.prefix.take().unwrap_or_else(|| self.name.clone());
         let Some(prefix) = Prefix::parse(&name, self.separator) else {
             return Err(BuildError::Prefix(name));
         };
+        let spans = self.has_spans.then(|| self.trace_requests(&prefix));
         let settings = self.settings;
+        let new_random = || self.seed.map_or_else(Jitter::new, Jitter::with_seed);
+        let verifier = Verifier::new(&settings, self.are_equal, new_random());
         let background = Arc::default();
         let events = Events::new(settings.events_max);
         if let Some(near) = &self.near {
@@ -373,6 +430,7 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
         let levels = Levels {
             name: self.name,
             stats: Arc::new(stats),
+            spans,
             near: self.near,
             cluster: self.cluster,
             inflight: InflightReads::new(),
@@ -380,19 +438,35 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
             tag_index: TagIndex::new(),
             denial_warning: std::sync::Once::new(),
             abandoned: AbandonedLookups::new(),
-            prefix,
             weigher: self.weigher.or(self.default_weigher),
             filter: self.filter,
-            pending: PendingInvalidations::new(settings.pending_invalidations_max, &background),
+            pending: PendingInvalidations::new(
+                prefix.as_bytes(),
+                settings.pending_invalidations_max,
+                &background,
+            ),
+            prefix,
             background,
-            jitter: self.seed.map_or_else(Jitter::new, Jitter::with_seed),
+            jitter: new_random(),
             breaker: Breaker::new(settings.breaker),
             events,
             settings,
         };
         let reports = self.handlers.into_iter().map(|handler| start_reports(&levels, handler));
         let refreshes = RefreshRegistry::new(levels.settings.refreshes_max, reports.collect());
-        Ok(Cache { single_flight: SingleFlight::new(levels), refreshes })
+        Ok(Cache { single_flight: SingleFlight::new(levels, verifier), refreshes })
+    }
+
+    fn trace_requests(&mut self, prefix: &Prefix) -> Arc<Spans> {
+        let spans = Arc::new(Spans {
+            cache: self.name.clone(),
+            prefix: prefix.clone(),
+            has_keys: self.has_span_keys,
+        });
+        if let Some(ClusterTier { level, .. }) = &mut self.cluster {
+            *level = Arc::new(TracedLevel { level: Arc::clone(level), spans: Arc::clone(&spans) });
+        }
+        spans
     }
 }
 

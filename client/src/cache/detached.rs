@@ -94,8 +94,13 @@ impl DetachedWrites {
 
     fn last_before(&self, target: &Target, number: ChangeNumber) -> Option<Completion> {
         let writes = self.0.read();
-        let earlier =
-            writes.range((target.clone(), ChangeNumber::default())..(target.clone(), number));
+        let affected = match target {
+            Target::All => writes.range(..),
+            Target::Key(_) | Target::Tag(_) => {
+                writes.range((target.clone(), ChangeNumber::default())..(target.clone(), number))
+            }
+        };
+        let earlier = affected.filter(|((_, began), _)| *began < number);
         earlier.map(|(_, write)| write).rfind(|write| Instant::now() < write.deadline).cloned()
     }
 }

@@ -64,11 +64,16 @@ impl<K: Key> InflightReads<K> {
 
     /// Invalidates the tickets of all keys.
     pub(crate) fn invalidate_all(&self) {
-        for shard in &self.shards {
-            for reads in shard.lock().values_mut() {
-                reads.changes += 1;
-            }
+        self.change_all(|| ());
+    }
+
+    /// Changes all keys under their locks, and invalidates their tickets.
+    pub(crate) fn change_all(&self, action: impl FnOnce()) {
+        let mut shards: Vec<_> = self.shards.iter().map(Mutex::lock).collect();
+        for reads in shards.iter_mut().flat_map(|shard| shard.values_mut()) {
+            reads.changes += 1;
         }
+        action();
     }
 
     fn shard(&self, key: &K) -> &Mutex<HashMap<K, Reads>> {

@@ -43,6 +43,15 @@ pub(crate) enum Target {
     Key(Bytes),
     /// All entries with this tag.
     Tag(Bytes),
+    /// All entries of the cache.
+    All,
+}
+
+impl Target {
+    /// Returns true if each retry would get this error again.
+    pub(crate) fn is_refused_by(&self, error: &Error) -> bool {
+        error.is_permission_denied() || matches!((self, error), (Self::All, Error::WrongServer(_)))
+    }
 }
 
 /// Position of a change among those of its cache, in the order in which they began.
@@ -53,6 +62,7 @@ pub(crate) struct ChangeNumber(u64);
 #[derive(Debug)]
 pub(crate) struct PendingInvalidations {
     pub(crate) detached: Arc<DetachedWrites>,
+    prefix: Bytes,
     background: Arc<Background>,
     changes_count: AtomicU64,
     queue: Mutex<Queue>,
@@ -81,9 +91,10 @@ struct Queued {
 }
 
 impl PendingInvalidations {
-    pub(crate) fn new(count_max: usize, background: &Arc<Background>) -> Arc<Self> {
+    pub(crate) fn new(prefix: &[u8], count_max: usize, background: &Arc<Background>) -> Arc<Self> {
         Arc::new(Self {
             detached: Arc::default(),
+            prefix: Bytes::copy_from_slice(prefix),
             background: Arc::clone(background),
             changes_count: AtomicU64::new(0),
             queue: Mutex::default(),
@@ -100,7 +111,10 @@ impl PendingInvalidations {
 
     /// Returns true if the value of this name in the level is known to be invalid.
     pub(crate) fn has_key(&self, name: &Bytes) -> bool {
-        self.count() > 0 && self.queue.lock().targets.contains_key(&Target::Key(name.clone()))
+        self.count() > 0 && {
+            let targets = &self.queue.lock().targets;
+            targets.contains_key(&Target::Key(name.clone())) || targets.contains_key(&Target::All)
+        }
     }
 
     /// Returns the number of a change that begins now.
@@ -177,7 +191,7 @@ impl PendingInvalidations {
             let batch = self.batch();
             let requests = batch.iter().map(|(number, target)| async {
                 self.detached.wait_for(target, *number).await;
-                send(&*level, target).await
+                send(&*level, target, &self.prefix).await
             });
             let mut has_progress = false;
             for ((number, target), result) in batch.iter().zip(join_all(requests).await) {
@@ -186,7 +200,7 @@ impl PendingInvalidations {
                         self.confirm(target, *number);
                         has_progress = true;
                     }
-                    Err(error) if error.is_permission_denied() => {
+                    Err(error) if target.is_refused_by(&error) => {
                         tracing::warn!(%error, "invalidation not permitted, and not retried");
                         self.confirm(target, *number);
                     }
@@ -235,11 +249,12 @@ impl Queue {
     }
 }
 
-async fn send(level: &dyn ClusterLevel, target: &Target) -> Result<(), Error> {
+async fn send(level: &dyn ClusterLevel, target: &Target, prefix: &[u8]) -> Result<(), Error> {
     let request = async {
         match target {
             Target::Key(name) => level.remove(name).await.map(drop),
             Target::Tag(tag) => level.invalidate_tags(std::slice::from_ref(tag)).await,
+            Target::All => level.invalidate_prefix(prefix).await,
         }
     };
     match timeout(LEVEL_TIMEOUT, request).await {

@@ -311,6 +311,10 @@ impl Prefix {
         valid.then(|| Self(format!("{prefix}{separator}").into_bytes()))
     }
 
+    pub(crate) fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
     pub(crate) fn name(&self, key: &impl Key) -> Bytes {
         let mut name = Vec::with_capacity(self.0.len() + 20);
         name.extend_from_slice(&self.0);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::timeout;
+use tracing::Span;
 
 use super::abandoned::AbandonedLookups;
 use super::breaker::Breaker;
@@ -22,6 +23,7 @@ use super::jitter::Jitter;
 use super::key::{LookupBy, Prefix, key_for};
 use super::options::EntryLifetime;
 use super::settings::{CacheSettings, EntryTimes};
+use super::spans::{CallSpan, Spans};
 use super::tag_index::TagIndex;
 use super::{Key, SourceEntry, memory_size};
 use crate::background::Background;
@@ -34,8 +36,10 @@ use crate::stats::Stats;
 use crate::{Clock, Error};
 
 mod change;
+mod entry_id;
 mod lookup;
 
+pub(crate) use entry_id::EntryId;
 pub(crate) use lookup::CacheLookup;
 
 /// Timeout of a write, after which its outcome is unknown, and of an abandoned lookup. Longer than the
@@ -48,6 +52,7 @@ pub(crate) type Weigher<K, V> = Arc<dyn Fn(&K, &V) -> u32 + Send + Sync>;
 pub(crate) struct Levels<K: Key, V> {
     pub(crate) name: String,
     pub(crate) stats: Arc<Stats>,
+    pub(crate) spans: Option<Arc<Spans>>,
     pub(crate) near: Option<Arc<dyn NearLevel<K, V>>>,
     pub(crate) cluster: Option<ClusterTier<V>>,
     pub(crate) inflight: Arc<InflightReads<K>>,
@@ -117,6 +122,15 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         {
             self.clear_near();
         }
+    }
+
+    pub(crate) fn call_span(&self) -> CallSpan {
+        CallSpan::current(self.spans.as_ref())
+    }
+
+    /// The parent for requests that another task sends for the current call.
+    pub(crate) fn parent_span(&self) -> Span {
+        if self.spans.is_some() { Span::current() } else { Span::none() }
     }
 
     /// Counts reads that were answered by the lookup of a load task.

@@ -1,6 +1,6 @@
 //! Read operations of the cache, with and without a loader.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::Hash;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -220,7 +220,7 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// Returns the result if this process has it without a request.
     ///
     /// # Errors
-    /// The value must be loaded; with the stale value, if there is one.
+    /// The value must be loaded; with the stale value, if there is one, or with a fresh one to verify.
     pub(super) fn get_local<Q: ?Sized>(
         &self,
         key: &Q,
@@ -229,7 +229,7 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         K: LookupBy<Q>,
     {
         match self.get_near(key) {
-            Some(cached) if self.is_fresh(&cached) => Ok(Cached::of(cached)),
+            Some(cached) if self.needs_no_loader(&cached) => Ok(Cached::of(cached)),
             None if self.levels().is_known_absent(key) => {
                 self.levels().count_miss();
                 Ok(None)
@@ -250,10 +250,9 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         Fut: Future<Output = Result<SourceEntry<V>, E>> + Send + 'static,
         E: Into<Reason>,
     {
-        let span = Span::current();
-        let loader: Loader<V> = Box::new(move || {
-            async move { loader().await.map_err(Into::into) }.instrument(span).boxed()
-        });
+        let span = self.levels().call_span();
+        let keys = [key.clone()];
+        let loader: Loader<V> = Box::new(move || span.load(&keys, async move { loader().await }));
         self.load(key, Arc::new(options), loader, stale).await
     }
 
@@ -309,12 +308,11 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         Fut: Future<Output = Result<HashMap<K, Result<V, E>>, E>> + Send + 'static,
         E: Into<Reason>,
     {
-        let span = Span::current();
+        let span = self.levels().call_span();
         let loader = Arc::new(loader);
         let loader: BatchLoader<K, V> = Arc::new(move |ids| {
             let loader = Arc::clone(&loader);
-            let future = async move { loader(ids).await.map(box_errors).map_err(Into::into) };
-            future.instrument(span.clone()).boxed()
+            span.load(&ids.clone(), async move { loader(ids).await.map(box_errors) })
         });
         self.load_many(ids, Arc::new(options), loader).await
     }
@@ -338,7 +336,12 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         Clock::new().now() < cached.soft
     }
 
-    /// Loads a missing value, or refreshes a stale one.
+    #[inline]
+    pub(super) fn needs_no_loader(&self, cached: &CachedRef<V>) -> bool {
+        self.is_fresh(cached) && !self.single_flight.verifier.samples()
+    }
+
+    /// Loads a missing value, refreshes a stale one, or verifies a fresh one.
     pub(super) async fn load(
         &self,
         key: &K,
@@ -348,6 +351,10 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     ) -> Result<Option<Cached<V>>, LoadError> {
         let timeout_soft = options.timeout_soft.unwrap_or(self.levels().settings.timeout_soft);
         if let Some(cached) = &stale {
+            if self.is_fresh(cached) {
+                self.single_flight.verify(key, loader);
+                return Ok(Cached::of(cached.clone()));
+            }
             if self.levels().cooldowns.is_active(key, Clock::new().now()) {
                 return Ok(Cached::of(cached.clone()));
             }
@@ -439,13 +446,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
             let (sender, answer) = oneshot::channel();
             let stale_answer = stale.clone().filter(|_| timeout_soft.is_zero());
             let sender = stale_answer.is_none().then_some(sender);
-            let (waiter, stale) = new_waiter(
-                sender,
-                Some(single_key_loader(&loader, id)),
-                &options,
-                timeout_soft,
-                stale,
-            );
+            let load_one = Some(single_key_loader(&loader, id));
+            let (waiter, stale) = new_waiter(sender, load_one, &options, timeout_soft, stale);
             let stale_from = waiter.stale_from;
             let request = Arc::downgrade(&waiter.request);
             tasks.extend(self.single_flight.join_or_create(id, waiter));
@@ -456,13 +458,15 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
                 ),
             }
         }
+        self.sample_near_hits(ids, &results, &loader);
         if !tasks.is_empty() {
-            tokio::spawn(run_batch(
+            let batch = run_batch(
                 Arc::clone(&self.single_flight),
                 tasks,
                 Arc::clone(&loader),
                 Arc::clone(&options),
-            ));
+            );
+            tokio::spawn(batch.instrument(self.levels().parent_span()));
         }
         let requests =
             pending.iter().map(|(id, read)| (id.clone(), Weak::clone(&read.request))).collect();
@@ -474,6 +478,17 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         let mut answers: HashMap<_, _> = caller.wait_for(answers).await.into_iter().collect();
         answers.extend(results.into_iter().map(|(id, cached)| (id, Ok(Cached::of(cached)))));
         ids.iter().map(|id| answers[id].clone()).collect()
+    }
+
+    fn sample_near_hits(
+        &self,
+        ids: &[K],
+        hits: &HashMap<K, CachedRef<V>>,
+        loader: &BatchLoader<K, V>,
+    ) {
+        let mut seen = HashSet::new();
+        let fresh = ids.iter().filter(|id| hits.get(id).is_some_and(|it| self.is_fresh(it)));
+        self.single_flight.sample_batch(fresh.filter(|id| seen.insert(*id)), loader);
     }
 }
 
@@ -520,6 +535,7 @@ fn new_waiter<V>(
     (
         Waiter {
             request: Arc::new(Mutex::new(Request { answer, loader })),
+            span: Span::none(),
             has_found_unreadable: false,
             options: Arc::clone(options),
             is_uncounted,

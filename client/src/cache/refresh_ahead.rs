@@ -11,17 +11,16 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use parking_lot::RwLock;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tracing::{Instrument as _, Span};
 
 use super::error::{LoadError, Reason};
 use super::key::{LookupBy, key_for};
 use super::options::{LoadOptions, Ttl};
 use super::single_flight::{Loader, SingleFlight};
+use super::spans::CallSpan;
 use super::{Cache, Cached, Key, SourceEntry};
 use crate::Clock;
 use crate::background::{OwnedTask, RestartHandle};
@@ -69,7 +68,7 @@ impl Refresh {
 }
 
 /// Creates a loader for each refresh of a key.
-type LoaderFactory<V> = Arc<dyn Fn() -> Loader<V> + Send + Sync>;
+type LoaderFactory<K, V> = Arc<dyn Fn(K, CallSpan) -> Loader<V> + Send + Sync>;
 
 /// Registered keys of one cache, with the time of the last read.
 pub(crate) struct RefreshRegistry<K> {
@@ -231,15 +230,11 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
         {
             options.lifetime.ttl = Some(Ttl::For(every * 2));
         }
-        let (options, loader, span) = (Arc::new(options), Arc::new(loader), Span::current());
-        let new_loader: LoaderFactory<V> = Arc::new(move || {
+        let (options, loader, span) =
+            (Arc::new(options), Arc::new(loader), self.levels().call_span());
+        let new_loader: LoaderFactory<K, V> = Arc::new(move |key, span| {
             let loader = Arc::clone(&loader);
-            let span = span.clone();
-            Box::new(move || {
-                async move { loader().await.map(SourceEntry::new).map_err(Into::into) }
-                    .instrument(span)
-                    .boxed()
-            })
+            Box::new(move || span.load(&[key], async move { loader().await.map(SourceEntry::new) }))
         });
         let cached = self.get_near::<K>(key);
         self.levels().background.resume();
@@ -253,6 +248,7 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
                 idle,
                 options: Arc::clone(&options),
                 new_loader: Arc::clone(&new_loader),
+                span: span.for_refreshes(),
             });
             let (ended, permits) =
                 (self.refreshes.ended.clone(), Arc::clone(&self.refreshes.permits));
@@ -261,8 +257,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
                 .spawn(move || Arc::clone(&task).run(ended.clone(), Arc::clone(&permits)))
         });
         match cached {
-            Some(cached) if Clock::new().now() < cached.soft => Ok(Cached::of(cached)),
-            stale => self.load(key, options, new_loader(), stale).await,
+            Some(cached) if self.needs_no_loader(&cached) => Ok(Cached::of(cached)),
+            stale => self.load(key, options, new_loader(key.clone(), span), stale).await,
         }
     }
 
@@ -285,7 +281,8 @@ struct RefreshTask<K: Key, V: Send + Sync + 'static> {
     every: Duration,
     idle: Duration,
     options: Arc<LoadOptions>,
-    new_loader: LoaderFactory<V>,
+    new_loader: LoaderFactory<K, V>,
+    span: CallSpan,
 }
 
 impl<K: Key, V: Send + Sync + 'static> RefreshTask<K, V> {
@@ -317,7 +314,8 @@ impl<K: Key, V: Send + Sync + 'static> RefreshTask<K, V> {
             return None;
         }
         let cache = Cache { single_flight, refreshes };
-        let pending_read = cache.join_for_refresh(&self.key, (self.new_loader)(), &self.options);
+        let loader = (self.new_loader)(self.key.clone(), self.span.clone());
+        let pending_read = cache.join_for_refresh(&self.key, loader, &self.options);
         match pending_read.answer().await {
             Ok(cached) => Some(self.next_pause(&cached)),
             Err(error) => {

@@ -31,6 +31,10 @@ pub(crate) struct CacheSettings {
     pub(crate) degraded_loads_max: usize,
     pub(crate) refreshes_max: usize,
     pub(crate) events_max: usize,
+    /// Share of the hits that are verified.
+    pub(crate) verify: f64,
+    pub(crate) verify_delay: Duration,
+    pub(crate) verify_concurrency: usize,
 }
 
 /// Lifetime of one entry.
@@ -66,6 +70,9 @@ impl Default for CacheSettings {
             degraded_loads_max: 16,
             refreshes_max: 4,
             events_max: 1024,
+            verify: 0.0,
+            verify_delay: Duration::from_secs(5),
+            verify_concurrency: 2,
         }
     }
 }
@@ -75,6 +82,12 @@ impl CacheSettings {
     pub(crate) fn first_invalid(&self) -> Option<&'static str> {
         if !(0.0..=1.0).contains(&self.jitter) {
             return Some("the jitter must be between 0 and 1 (a fraction of the time to live)");
+        }
+        if !(0.0..=1.0).contains(&self.verify) {
+            return Some("verify must be between 0 and 1 (a share of the hits)");
+        }
+        if self.verify_concurrency == 0 {
+            return Some("verify_concurrency must not be zero");
         }
         if self.timeout_hard.is_zero() || self.lookup_timeout.is_zero() {
             return Some("timeouts must not be zero");

@@ -39,6 +39,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
+use tracing::{Instrument as _, Span};
 
 use super::breaker::Breaker;
 use super::cooldown::CooldownReason;
@@ -48,6 +49,7 @@ use super::levels::{CacheLookup, FillRight, Levels};
 use super::nested::{LoadKind, LoadScope};
 use super::options::LoadOptions;
 use super::settings::EntryTimes;
+use super::verify::Verifier;
 use super::{Key, SourceEntry};
 use crate::Clock;
 use crate::level::CachedRef;
@@ -81,6 +83,8 @@ pub(crate) struct Request<V> {
 /// A caller that waits for a key.
 pub(crate) struct Waiter<V> {
     pub(crate) request: Arc<Mutex<Request<V>>>,
+    /// Parent of the spans of requests; set when it joins a load task.
+    pub(crate) span: Span,
     /// True if a lookup for this waiter has found an unreadable entry.
     pub(crate) has_found_unreadable: bool,
     /// Shared by the waiters of one call.
@@ -100,6 +104,7 @@ type WaitersByKey<K, V> = Mutex<HashMap<K, Vec<Waiter<V>>>>;
 /// Load tasks of one cache.
 pub(crate) struct SingleFlight<K: Key, V> {
     pub(crate) levels: Levels<K, V>,
+    pub(crate) verifier: Verifier<V>,
     shards: Box<[WaitersByKey<K, V>]>,
     hasher: RandomState,
     /// For loads while the cluster level is unavailable: limits their number; `source_breaker` stops them if
@@ -151,6 +156,11 @@ impl<V> Waiter<V> {
     }
 }
 
+/// A request for several waiters belongs to the trace of the first.
+fn first_span<V>(waiters: &[Waiter<V>]) -> Span {
+    waiters.first().map_or_else(Span::none, |waiter| waiter.span.clone())
+}
+
 pub(crate) fn answer_all<V>(waiters: Vec<Waiter<V>>, answer: &LoadResult<V>) {
     for waiter in waiters {
         waiter.send_answer(answer.clone());
@@ -158,12 +168,13 @@ pub(crate) fn answer_all<V>(waiters: Vec<Waiter<V>>, answer: &LoadResult<V>) {
 }
 
 impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
-    pub(crate) fn new(levels: Levels<K, V>) -> Arc<Self> {
+    pub(crate) fn new(levels: Levels<K, V>, verifier: Verifier<V>) -> Arc<Self> {
         let shards = (0..SHARDS).map(|_| Mutex::default()).collect();
         let degraded_loads = Semaphore::new(levels.settings.degraded_loads_max);
         let source_breaker = Breaker::new(levels.settings.breaker);
         Arc::new(Self {
             levels,
+            verifier,
             shards,
             hasher: RandomState::new(),
             degraded_loads,
@@ -182,8 +193,9 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
     pub(crate) fn join_or_create(
         self: &Arc<Self>,
         key: &K,
-        waiter: Waiter<V>,
+        mut waiter: Waiter<V>,
     ) -> Option<LoadTask<K, V>> {
+        waiter.span = self.levels.parent_span();
         let mut shard = self.shard(key).lock();
         if let Some(waiters) = shard.get_mut(key) {
             waiters.push(waiter);
@@ -211,8 +223,9 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
     /// Runs rounds until no caller waits any more.
     pub(crate) async fn run(mut self) {
         while let Some(waiters) = self.take_active_waiters() {
-            match self.single_flight.levels.lookup(&self.key).await {
-                Ok(lookup) => self.handle_lookup(waiters, lookup).await,
+            let span = first_span(&waiters);
+            match self.single_flight.levels.lookup(&self.key).instrument(span.clone()).await {
+                Ok(lookup) => self.handle_lookup(waiters, lookup).instrument(span).await,
                 Err(error) => {
                     tracing::debug!(%error, "cluster level lookup failed");
                     self.load_degraded(waiters).await;
@@ -223,7 +236,8 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
 
     /// Continues a load task after a first lookup made by the caller.
     pub(crate) async fn run_from_lookup(self, waiters: Vec<Waiter<V>>, lookup: CacheLookup<K, V>) {
-        self.handle_lookup(waiters, lookup).await;
+        let span = first_span(&waiters);
+        self.handle_lookup(waiters, lookup).instrument(span).await;
         self.run().await;
     }
 
@@ -258,7 +272,7 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
             self.single_flight.levels.count_hits(count);
         }
         match lookup {
-            CacheLookup::Fresh(cached) => answer_all(waiters, &Ok(cached)),
+            CacheLookup::Fresh(cached) => self.answer_hit(waiters, cached),
             CacheLookup::Stale { cached, fill_right } => {
                 self.handle_stale(waiters, cached, fill_right).await
             }
@@ -289,6 +303,17 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
                 self.requeue_or_load(waiters, self.single_flight.levels.settings.lease()).await;
             }
         }
+    }
+
+    fn answer_hit(&self, mut waiters: Vec<Waiter<V>>, cached: CachedRef<V>) {
+        for waiter in waiters.iter_mut().filter(|waiter| waiter.is_uncounted) {
+            if self.single_flight.verifier.samples()
+                && let Some((loader, _)) = waiter.loader()
+            {
+                self.single_flight.verify(&self.key, loader);
+            }
+        }
+        answer_all(waiters, &Ok(cached));
     }
 
     /// Answers that the source has no value, according to the filter. Nothing is stored, because the filter
@@ -357,7 +382,8 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
             let _ = waiter.stale.set(cached.clone());
         }
         let (single_flight, key) = (Arc::clone(&self.single_flight), self.key.clone());
-        tokio::spawn(single_flight.refresh(key, fill_right, waiters, loader, options));
+        let refresh = single_flight.refresh(key, fill_right, waiters, loader, options);
+        tokio::spawn(refresh.instrument(levels.parent_span()));
     }
 
     /// Loads the value for the waiters, including those that arrive before the load starts. Without
@@ -544,7 +570,7 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
 }
 
 /// Runs a loader in a separate task, because it may panic or block its thread.
-async fn run_in_task<T: Send + 'static>(
+pub(super) async fn run_in_task<T: Send + 'static>(
     loader: impl FnOnce() -> BoxFuture<'static, Result<T, Reason>> + Send + 'static,
     timeout_hard: Duration,
 ) -> Result<T, LoadError> {

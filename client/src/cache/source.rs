@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, TryFutureExt as _};
+use tracing::Instrument as _;
 
 use super::error::{LoadError, Reason, SourceError};
 use super::key::LookupBy;
@@ -264,12 +265,13 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
         after: AfterStore,
     ) -> Result<(), SourceError<S::Error>> {
         let cache = self.clone();
+        let span = self.cache.levels().parent_span();
         let task = tokio::spawn(async move {
             let write = std::panic::AssertUnwindSafe(write).catch_unwind();
             let interrupted = RemoveOnDrop { cache: &cache.cache, key: &key };
             let result = cache.cache.stats().timed(SourceCall::Write, write).await;
             std::mem::forget(interrupted);
-            cache.finish_write(&key, result, after).await
+            cache.finish_write(&key, result, after).instrument(span).await
         });
         // A level panicked, or the runtime stopped, after the source write.
         let panicked = |_| {

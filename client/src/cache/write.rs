@@ -185,15 +185,39 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// See [`Error`]: some values may still be served. The invalidation is retried in the background, as in
     /// [`Self::remove`].
     pub async fn invalidate_tag(&self, tag: impl Into<Bytes>) -> Result<(), Error> {
-        let tag = tag.into();
-        if let Some(cluster) = &self.levels().cluster {
-            return self.levels().invalidate_tag(cluster, tag).await;
+        self.invalidate_tags([tag.into()]).await
+    }
+
+    /// As [`Self::invalidate_tag`], for the values with any of these tags, in one request.
+    ///
+    /// # Errors
+    /// As [`Self::invalidate_tag`].
+    pub async fn invalidate_tags(
+        &self,
+        tags: impl IntoIterator<Item = impl Into<Bytes>>,
+    ) -> Result<(), Error> {
+        let tags: Vec<_> = tags.into_iter().map(Into::into).collect();
+        if tags.is_empty() {
+            return Ok(());
         }
-        for key in self.levels().tag_index.invalidate(&[tag]) {
+        if let Some(cluster) = &self.levels().cluster {
+            return self.levels().invalidate_tags(cluster, &tags).await;
+        }
+        for key in self.levels().tag_index.invalidate(&tags) {
             self.levels().invalidate_near(&key);
             self.levels().events.emit(EventKind::Delete, || key);
         }
         Ok(())
+    }
+
+    /// Removes all values of this cache, and invalidates its running loads in all processes. The cluster checks
+    /// each key of the database for the prefix, so prefer tags. It causes no local [events](Self::events).
+    ///
+    /// # Errors
+    /// As [`Self::remove`]; until a retry succeeds, all keys are misses in this cache. [`Error::WrongServer`],
+    /// without a retry, if the cluster level cannot remove keys by their prefix, as with Redis.
+    pub async fn clear(&self) -> Result<(), Error> {
+        self.levels().clear().await
     }
 
     /// Sets a new value if the key has the expected one. Returns true if it did.

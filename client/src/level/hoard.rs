@@ -229,7 +229,11 @@ impl ClusterLevel for HoardLevel {
     }
 
     fn invalidate_tags<'a>(&'a self, tags: &'a [Bytes]) -> BoxFuture<'a, Result<(), Error>> {
-        self.nodes.invalidate(tags).boxed()
+        self.nodes.invalidate("TAG", tags).boxed()
+    }
+
+    fn invalidate_prefix<'a>(&'a self, prefix: &'a [u8]) -> BoxFuture<'a, Result<(), Error>> {
+        async { self.nodes.invalidate("PREFIX", &[Bytes::copy_from_slice(prefix)]).await }.boxed()
     }
 
     fn may_serve(&self, validator: &Validator, now: MonotonicNanos) -> bool {
@@ -316,18 +320,18 @@ impl Nodes {
         self.waiters.wait(key, at_most, remaining_load_time).await
     }
 
-    async fn invalidate(&self, tags: &[Bytes]) -> Result<(), Error> {
-        if tags.is_empty() {
+    async fn invalidate(&self, kind: &str, targets: &[Bytes]) -> Result<(), Error> {
+        if targets.is_empty() {
             return Ok(());
         }
-        let command = Command::read("HOARD.INVALIDATE").arg("TAG");
+        let command = Command::read("HOARD.INVALIDATE").arg(kind);
         // Marked as a read, so it may be sent again: it is idempotent.
-        let command = tags.iter().fold(command, Command::arg);
+        let command = targets.iter().fold(command, Command::arg);
         if let Err(error) = self.cluster.run(command).await {
             self.freshness.all_keys_changed();
             return Err(error);
         }
-        // Only the nodes know which cached values have these tags. All their invalidations have arrived once
+        // Only the nodes know which cached values are affected. All their invalidations have arrived once
         // a probe that is sent from now on confirms their partition.
         let connections = self.freshness.connections();
         join_all(connections.into_iter().map(|(connection_id, node)| async move {

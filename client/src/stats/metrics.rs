@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use scatterhoard_metrics::Series;
 
-use super::{ReadCounts, SourceCall, StatsHandler, StatsReport};
+use super::{ReadCounts, SourceCall, StatsHandler, StatsReport, VerifyCounts};
 
 /// Exports the statistics through the installed recorder of the `metrics` crate (0.24 or 0.25), such as one for
 /// Prometheus:
@@ -14,6 +14,7 @@ use super::{ReadCounts, SourceCall, StatsHandler, StatsReport};
 /// | `scatterhoard_cache_hits_total`, `scatterhoard_cache_misses_total` | `cache`, `level`: `total`, `near`, `cluster` | reads |
 /// | `scatterhoard_cache_loads_total`, `scatterhoard_cache_load_failures_total` | `cache` | loads from the source |
 /// | `scatterhoard_cache_degraded_loads_total` | `cache` | loads while the cluster was unavailable |
+/// | `scatterhoard_cache_verifications_total`, `scatterhoard_cache_mismatches_total` | `cache` | see [`VerifyCounts`] |
 /// | `scatterhoard_cache_evictions_total` | `cache` | values evicted because the near level was full |
 /// | `scatterhoard_cache_near_count`, `scatterhoard_cache_near_bytes` | `cache` | usage of the near level |
 /// | `scatterhoard_cache_load_duration_seconds`, `scatterhoard_cache_write_duration_seconds` | `cache` | histograms: see [`SourceCall`] |
@@ -62,6 +63,12 @@ impl StatsHandler for Metrics {
         Series("scatterhoard_cache_evictions_total", &labels).set_total(ever.evictions);
         Series("scatterhoard_cache_near_count", &labels).set(near.count as f64);
         Series("scatterhoard_cache_near_bytes", &labels).set(near.bytes as f64);
+    }
+
+    fn report_verifications(&self, cache: &str, ever: VerifyCounts) {
+        let labels = [("cache", cache)];
+        Series("scatterhoard_cache_verifications_total", &labels).set_total(ever.verifications);
+        Series("scatterhoard_cache_mismatches_total", &labels).set_total(ever.mismatches);
     }
 
     fn record(&self, cache: &str, call: SourceCall, duration: Duration) {

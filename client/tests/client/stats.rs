@@ -10,7 +10,9 @@ use metrics::{
 };
 use parking_lot::Mutex;
 use scatterhoard_client::level::near::Usage;
-use scatterhoard_client::stats::{Counts, Metrics, ReadCounts, Stats, StatsHandler, StatsReport};
+use scatterhoard_client::stats::{
+    Counts, Metrics, ReadCounts, Stats, StatsHandler, StatsReport, VerifyCounts,
+};
 use tokio::time::{sleep, timeout};
 
 #[derive(Default)]
@@ -173,7 +175,13 @@ fn the_metrics_recorder_gets_all_numbers() {
     let period = Duration::from_secs(5);
     let report = StatsReport { cache: "article", recent: Counts::default(), period, ever, near };
     let recorded = Recorded::default();
-    metrics::with_local_recorder(&recorded, || Metrics::default().report(&report));
+    let mut verified = VerifyCounts::default();
+    verified.verifications = 12;
+    verified.mismatches = 11;
+    metrics::with_local_recorder(&recorded, || {
+        Metrics::default().report(&report);
+        Metrics::default().report_verifications("article", verified);
+    });
     let mut numbers = recorded.0.lock().clone();
     numbers.sort_by(|one, other| one.0.cmp(&other.0));
     let expected = [
@@ -184,11 +192,13 @@ fn the_metrics_recorder_gets_all_numbers() {
         ("hits_total cache=article level=total", 4.0),
         ("load_failures_total cache=article", 7.0),
         ("loads_total cache=article", 6.0),
+        ("mismatches_total cache=article", 11.0),
         ("misses_total cache=article level=cluster", 4.0),
         ("misses_total cache=article level=near", 2.0),
         ("misses_total cache=article level=total", 5.0),
         ("near_bytes cache=article", 10.0),
         ("near_count cache=article", 9.0),
+        ("verifications_total cache=article", 12.0),
     ];
     let expected: Vec<_> =
         expected.map(|(name, value)| (format!("scatterhoard_cache_{name}"), value)).into();

@@ -19,12 +19,20 @@ use crate::level::{ClusterLevel, Entry, SetCondition};
 /// A change in progress. Invalidates the near level when it is dropped.
 struct Change<'a, K: Key, V: Send + Sync + 'static> {
     levels: &'a Levels<K, V>,
-    /// `None` for a tag.
-    key: Option<&'a K>,
+    near: NearKeys<'a, K>,
     target: Target,
     number: ChangeNumber,
     /// True if the target must be invalidated in the background.
     needs_retry: bool,
+}
+
+/// The keys that a change removes from the near level.
+enum NearKeys<'a, K> {
+    One(&'a K),
+    /// Also for a tag: only the cluster level knows its keys, and its invalidations arrive later.
+    All,
+    /// Another change of the same call removes them.
+    None,
 }
 
 impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
@@ -35,25 +43,58 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         key: &'a K,
     ) -> impl Future<Output = Result<bool, Error>> + Send + 'a {
         let name = self.prefix.name(key);
-        let change = self.begin(Some(key), Target::Key(name.clone()), self.pending.next_number());
+        let change =
+            self.begin(NearKeys::One(key), Target::Key(name.clone()), self.pending.next_number());
         async move {
             match &self.cluster {
                 Some(cluster) => {
-                    change.invalidate(async { cluster.level.remove(&name).await }).await
+                    self.invalidate(vec![change], async { cluster.level.remove(&name).await }).await
                 }
                 None => Ok(self.get_near(key).is_some_and(|cached| cached.value.is_some())),
             }
         }
     }
 
-    /// Invalidates all entries with this tag, with retries as in [`Self::remove`].
-    pub(crate) async fn invalidate_tag(
+    /// Invalidates all entries with one of these tags, with retries as in [`Self::remove`].
+    pub(crate) async fn invalidate_tags(
         &self,
         cluster: &ClusterTier<V>,
-        tag: Bytes,
+        tags: &[Bytes],
     ) -> Result<(), Error> {
-        let change = self.begin(None, Target::Tag(tag.clone()), self.pending.next_number());
-        change.invalidate(async { cluster.level.invalidate_tags(&[tag]).await }).await
+        let number = self.pending.next_number();
+        let changes = tags.iter().enumerate().map(|(index, tag)| {
+            let near = if index == 0 { NearKeys::All } else { NearKeys::None };
+            self.begin(near, Target::Tag(tag.clone()), number)
+        });
+        let changes = changes.collect();
+        self.invalidate(changes, async { cluster.level.invalidate_tags(tags).await }).await
+    }
+
+    /// Removes all entries, with retries as in [`Self::remove`].
+    pub(crate) async fn clear(&self) -> Result<(), Error> {
+        let Some(cluster) = &self.cluster else {
+            self.inflight.change_all(|| self.near.iter().for_each(|near| near.clear()));
+            return Ok(());
+        };
+        let change = self.begin(NearKeys::All, Target::All, self.pending.next_number());
+        let request = async { cluster.level.invalidate_prefix(self.prefix.as_bytes()).await };
+        self.invalidate(vec![change], request).await
+    }
+
+    async fn invalidate<T>(
+        &self,
+        mut changes: Vec<Change<'_, K, V>>,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Error> {
+        let request = async {
+            for change in &changes {
+                change.wait_for_turn().await;
+            }
+            request.await
+        };
+        let result = self.write_cluster(request).await;
+        changes.iter_mut().for_each(|change| change.record(result.as_ref().map(|_| true)));
+        result
     }
 
     /// Sets a key. Returns true if the condition was met.
@@ -65,7 +106,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         condition: &SetCondition,
         call: &WriteCall,
     ) -> Result<bool, Error> {
-        let mut change = self.begin(Some(key), Target::Key(name.clone()), call.number);
+        let mut change = self.begin(NearKeys::One(key), Target::Key(name.clone()), call.number);
         change.needs_retry = match condition {
             SetCondition::Always | SetCondition::Present => true,
             // The stored value may be one that this write must leave.
@@ -97,7 +138,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
     ) -> Vec<Result<(), Error>> {
         let mut changes = Vec::with_capacity(keys.len());
         for (key, (name, _)) in keys.iter().zip(entries) {
-            changes.push(self.begin(Some(key), Target::Key(name.clone()), call.number));
+            changes.push(self.begin(NearKeys::One(key), Target::Key(name.clone()), call.number));
         }
         let request = async { Ok(level.set_many(entries).await) };
         let Some(results) = self.write_in_turn(&changes, call, request).await else {
@@ -146,30 +187,17 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
 
     fn begin<'a>(
         &'a self,
-        key: Option<&'a K>,
+        near: NearKeys<'a, K>,
         target: Target,
         number: ChangeNumber,
     ) -> Change<'a, K, V> {
-        Change { levels: self, key, target, number, needs_retry: true }
+        Change { levels: self, near, target, number, needs_retry: true }
     }
 }
 
 impl<K: Key, V: Send + Sync + 'static> Change<'_, K, V> {
     async fn wait_for_turn(&self) {
         self.levels.pending.detached.wait_for(&self.target, self.number).await;
-    }
-
-    async fn invalidate<T>(
-        mut self,
-        request: impl Future<Output = Result<T, Error>>,
-    ) -> Result<T, Error> {
-        let request = async {
-            self.wait_for_turn().await;
-            request.await
-        };
-        let result = self.levels.write_cluster(request).await;
-        self.record(result.as_ref().map(|_| true));
-        result
     }
 
     /// A caller that gets the error of its write decides itself about the old value.
@@ -186,7 +214,7 @@ impl<K: Key, V: Send + Sync + 'static> Change<'_, K, V> {
             Ok(true) | Err(Error::BadReply(_)) => {
                 self.levels.pending.confirm(&self.target, self.number)
             }
-            Err(error) if !error.is_permission_denied() => return,
+            Err(error) if !self.target.is_refused_by(error) => return,
             Ok(false) | Err(_) => {}
         }
         self.needs_retry = false;
@@ -198,10 +226,10 @@ impl<K: Key, V: Send + Sync + 'static> Drop for Change<'_, K, V> {
         if let (true, Some(cluster)) = (self.needs_retry, &self.levels.cluster) {
             self.levels.pending.add(&cluster.level, self.target.clone(), self.number);
         }
-        match self.key {
-            Some(key) => self.levels.invalidate_near(key),
-            // Only the cluster level knows the keys with the tag, and its invalidations arrive later.
-            None => self.levels.clear_near(),
+        match self.near {
+            NearKeys::One(key) => self.levels.invalidate_near(key),
+            NearKeys::All => self.levels.clear_near(),
+            NearKeys::None => {}
         }
     }
 }

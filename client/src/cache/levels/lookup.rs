@@ -176,7 +176,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         })
     }
 
-    async fn lookup_cluster(
+    pub(super) async fn lookup_cluster(
         &self,
         cluster: &ClusterTier<V>,
         keys: &[K],
@@ -248,7 +248,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
     }
 
     /// Converts the result of a lookup, and adds the value to the near level if it may be cached.
-    fn process_lookup(
+    pub(super) fn process_lookup(
         &self,
         cluster: &ClusterTier<V>,
         ticket: &ReadTicket<K>,

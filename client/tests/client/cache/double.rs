@@ -523,6 +523,16 @@ impl ClusterLevel for Link {
         invalidate.boxed()
     }
 
+    fn invalidate_prefix<'a>(&'a self, prefix: &'a [u8]) -> BoxFuture<'a, Result<(), Error>> {
+        let invalidate = self.request(true, move |state| {
+            let keys = state.slots.keys().filter(|key| key.starts_with(prefix));
+            for key in Vec::from_iter(keys.cloned()) {
+                self.store.change(state, &key, None);
+            }
+        });
+        invalidate.boxed()
+    }
+
     fn may_serve(&self, validator: &Validator, now: MonotonicNanos) -> bool {
         self.freshness.may_serve(validator, now)
     }

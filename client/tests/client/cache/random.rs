@@ -5,6 +5,7 @@
 //! store, with delays, lost replies, failures, broken streams and cancelled callers. Each result is compared
 //! with the writes that were acknowledged before the read began. Calls are dropped at random `await` points; an
 //! invalidation that has begun counts as acknowledged as soon as its cache reports none as pending.
+//! Each change of the source is invalidated, so `verify` must report no mismatch.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,6 +30,8 @@ const PROCESSES: usize = 3;
 const TASKS: usize = 6;
 const ACTIONS_COUNT: usize = 10;
 const TAG: &str = "all";
+/// Longer than the retries of an invalidation, unless a request hangs.
+const VERIFY_DELAY: Duration = Duration::from_secs(4);
 
 /// Acknowledged writes of each key.
 #[derive(Default)]
@@ -92,6 +95,7 @@ impl World {
         }
         let ttl = if rng.percent(50) { 300 * MS } else { 600_000 * MS };
         let alone = rng.percent(10);
+        let verified_share = if rng.percent(30) { 0.8 } else { 0.0 };
         let count = if alone { 1 } else { PROCESSES };
         let processes = (0..count).map(|number| {
             let link = (!alone).then(|| store.link());
@@ -99,6 +103,8 @@ impl World {
             let mut cache = Cache::<u64, Version>::builder("version")
                 .seed(seed)
                 .ttl(ttl)
+                .verify(verified_share)
+                .verify_delay(VERIFY_DELAY)
                 .degraded_loads_max(1 + rng.below(3) as usize)
                 .not_found_ttl(100 * MS)
                 .timeout_hard(200 * MS)
@@ -170,9 +176,11 @@ impl World {
         let cache = process.cache.cache();
         let version = self.source.write(key, Row::Stored);
         let call = async {
-            match self.rng.below(3) {
+            match self.rng.below(5) {
                 0 if self.is_tagged => drop(cache.invalidate_tag(TAG).await),
                 1 => drop(cache.remove_many(&[u64::MAX, key]).await),
+                2 if self.is_tagged => drop(cache.invalidate_tags(["other", TAG]).await),
+                3 => drop(cache.clear().await),
                 _ => drop(cache.remove(&key).await),
             }
         };
@@ -231,6 +239,14 @@ impl World {
             self.acknowledged.add(key, PROCESSES, self.source.newest(key));
             sleep(BOUND).await;
             join_all(self.processes.iter().map(|process| self.read(process, key, seed))).await;
+        }
+    }
+
+    async fn check_verifications(&self, seed: u64) {
+        let counts = || self.processes.iter().map(|it| it.cache.cache().stats().verify_counts());
+        if counts().any(|it| it.verifications > 0) && !self.has_hung.load(Ordering::Relaxed) {
+            sleep(VERIFY_DELAY).await;
+            assert!(counts().all(|it| it.mismatches == 0), "seed {seed}: a false mismatch");
         }
     }
 
@@ -359,6 +375,7 @@ fn run(seed: u64) -> u64 {
         let world = World::new(seed);
         join_all((0..TASKS).map(|_| world.task(seed))).await;
         world.check_end(seed).await;
+        world.check_verifications(seed).await;
         *world.reads_count.lock()
     })
 }

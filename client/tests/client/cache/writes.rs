@@ -6,12 +6,13 @@ use std::sync::mpsc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use scatterhoard_client::Cache;
 use scatterhoard_client::cache::{AfterStore, PutOptions, SourceError};
+use scatterhoard_client::{Cache, Error};
 use tokio::time::{sleep, timeout};
 
 use super::near::Map;
-use super::world::{MS, World, load, load_by};
+use super::world::{MS, World, drop_after, load, load_by};
+use crate::near::fake_level::FakeLevel;
 
 #[tokio::test(start_paused = true)]
 async fn conditions_hold_or_nothing_is_done() {
@@ -169,4 +170,35 @@ async fn a_tag_invalidates_a_value_that_is_being_inserted() {
     assert!(cache.exists(&1).await.unwrap());
     cache.invalidate_tag("red").await.unwrap();
     assert!(!cache.exists(&1).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pending_clear_hides_all_values_from_its_cache() {
+    let process = World::new().process_near();
+    let cache = process.cache.cache();
+    cache.set(&1, 10).await.unwrap();
+    process.link.set_down(true);
+    assert!(cache.clear().await.is_err());
+    process.link.set_down(false);
+    assert_eq!(cache.get(&1).await, Ok(None));
+    assert_eq!(cache.pending_invalidations(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dropped_write_does_not_overtake_a_later_clear() {
+    let process = World::new().process();
+    let cache = process.cache.cache();
+    process.link.set_delay(500 * MS);
+    assert!(drop_after(1, cache.set(&1, 10)).await.is_none());
+    process.link.set_delay(MS);
+    cache.clear().await.unwrap();
+    sleep(1000 * MS).await;
+    assert_eq!(cache.get(&1).await, Ok(None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_level_without_prefixes_refuses_to_clear_and_keeps_working() {
+    let cache = Cache::<u64, u64>::builder("n").cluster(FakeLevel::new(MS)).build().unwrap();
+    assert!(matches!(cache.clear().await, Err(Error::WrongServer(_))));
+    assert_eq!(cache.pending_invalidations(), 0);
 }
