@@ -57,7 +57,7 @@
 //!
 //! **Loads**: one at a time per key in this process, and with a cluster level in all processes. A loader that
 //! panics, fails or times out affects only the callers that waited for it. See [`Cache::get_or_load`], also
-//! for the exception: loaders that call the cache.
+//! for the exceptions: loaders that call the cache, and loads that leave no value.
 //!
 //! **If the cluster level is unavailable**, no call blocks forever: each lookup has a timeout, and after
 //! several consecutive failures the level is not called for a while. Meanwhile `get_or_load` loads from the
@@ -91,7 +91,9 @@ mod single_flight;
 mod source;
 mod spans;
 mod tag_index;
+mod unstorable;
 mod verify;
+mod wait_graph;
 mod write;
 
 use std::fmt;

@@ -66,8 +66,8 @@ pub trait ClusterLevel: Send + Sync + 'static {
         mode: LookupMode,
     ) -> BoxFuture<'a, Vec<Result<LookupResult, Error>>>;
 
-    /// Waits until no client loads the key any more, at most for `at_most`. Does not return the outcome of
-    /// the load.
+    /// Waits until the current load of the key has ended, at most for `at_most`. Does not return the outcome
+    /// of the load.
     ///
     /// # Errors
     /// See [`Error`].

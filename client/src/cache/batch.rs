@@ -51,6 +51,9 @@ pub(crate) async fn run_batch<K: Key, V: Send + Sync + 'static>(
             Ok(CacheLookup::Load(fill_right)) => {
                 missing.push(MissingKey { task, waiters, fill_right: Some(fill_right) })
             }
+            Ok(CacheLookup::Wait { .. }) if single_flight.levels.is_unstorable(task.key()) => {
+                missing.push(MissingKey { task, waiters, fill_right: None })
+            }
             Ok(found) => drop(tokio::spawn(task.run_from_lookup(waiters, found))),
             Err(error) => {
                 tracing::debug!(%error, "cluster level lookup failed");

@@ -21,6 +21,7 @@ use super::settings::CacheSettings;
 use super::single_flight::SingleFlight;
 use super::spans::{Spans, TracedLevel};
 use super::tag_index::TagIndex;
+use super::unstorable::UnstorableKeys;
 use super::verify::{Equality, Verifier};
 use super::{Cache, Key, memory_size};
 use crate::background::OwnedTask;
@@ -435,6 +436,7 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
             cluster: self.cluster,
             inflight: InflightReads::new(),
             cooldowns: Cooldowns::new(),
+            unstorable: UnstorableKeys::default(),
             tag_index: TagIndex::new(),
             denial_warning: std::sync::Once::new(),
             abandoned: AbandonedLookups::new(),

@@ -25,6 +25,7 @@ use super::options::EntryLifetime;
 use super::settings::{CacheSettings, EntryTimes};
 use super::spans::{CallSpan, Spans};
 use super::tag_index::TagIndex;
+use super::unstorable::UnstorableKeys;
 use super::{Key, SourceEntry, memory_size};
 use crate::background::Background;
 use crate::codec::{CodecError, ValueFormat};
@@ -57,6 +58,7 @@ pub(crate) struct Levels<K: Key, V> {
     pub(crate) cluster: Option<ClusterTier<V>>,
     pub(crate) inflight: Arc<InflightReads<K>>,
     pub(crate) cooldowns: Cooldowns<K>,
+    pub(crate) unstorable: UnstorableKeys,
     /// Keys by tag, for caches without a cluster level.
     pub(crate) tag_index: TagIndex<K>,
     pub(crate) prefix: Prefix,
@@ -231,6 +233,7 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
             (Some(_), None) | (None, _) => Ok(Content::Negative),
         };
         let cached = self.new_cached(key, value, times);
+        let mut is_storable = encoded.is_ok() && times.hard != Some(Duration::ZERO);
         let is_current = match (fill_right, &self.cluster, encoded) {
             (Some(FillRight::Local { ticket, invalidations }), _, _) => {
                 self.store_near(&ticket, invalidations, &cached, lifetime)
@@ -240,8 +243,11 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
                 let name = self.prefix.name(key);
                 // With an unknown outcome the value may be stored; the next lookup finds it.
                 let result = self.with_timeout(cluster.level.fill(&name, token, &entry)).await;
+                is_storable &= !matches!(result, Err(Error::Refused { .. }));
                 let is_filled = result.unwrap_or(false);
-                if !is_filled {
+                if is_filled {
+                    self.unstorable.remove(&name);
+                } else {
                     // A token that did not fill may still block other callers: a tag of the value was
                     // invalidated, or the request was lost.
                     self.release(key, FillRight::Token(token)).await;
@@ -255,7 +261,14 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
             }
             (Some(FillRight::Token(_)), None, Ok(_)) | (None, _, _) => false,
         };
+        if !is_storable && self.cluster.is_some() {
+            self.unstorable.insert(self.prefix.name(key));
+        }
         FillResult { cached, is_current }
+    }
+
+    pub(crate) fn is_unstorable(&self, key: &K) -> bool {
+        self.unstorable.contains(&self.prefix.name(key))
     }
 
     fn store_near(

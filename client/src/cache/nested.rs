@@ -2,7 +2,8 @@
 //!
 //! Even without a cycle in the data, this can happen in two ways:
 //! - A batch holds several keys, and its loader needs one of them, or a key of a batch that needs one of them.
-//!   That batch may be in another process, so only a timeout detects it.
+//!   That batch may be in another process, so only a timeout detects it. The time does not count while the
+//!   [wait-for graph](super::wait_graph) shows that the load is only slow.
 //! - During an outage, the outer loads hold all permits.
 //!
 //! Then the nested call withdraws its requests from the load tasks, and *bypasses* them: it runs its own loader,
@@ -26,8 +27,9 @@ use super::batch::{BatchLoader, take_outcome};
 use super::options::LoadOptions;
 use super::settings::EntryTimes;
 use super::single_flight::{Request, SingleFlight};
+use super::wait_graph::{Registration, RunningLoads, Wait, Waits};
 
-/// Time for which the loader of a batch waits for other loads; at most a quarter of the hard timeout.
+/// Time for which the loader of a batch may be deadlocked; at most a quarter of the hard timeout.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Pause before a check for a stall; doubled each time. The first one lets a usual lookup finish.
@@ -62,6 +64,7 @@ pub(crate) struct LoadScope {
     has_stalled: AtomicBool,
     /// Limits its concurrent bypasses.
     bypasses: Semaphore,
+    waits: Arc<Waits>,
 }
 
 /// A key that a call waits for.
@@ -79,6 +82,11 @@ impl LoadScope {
 
     pub(crate) fn enter<F: Future>(self: Arc<Self>, loader: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(self, loader)
+    }
+
+    /// Adds it to the wait-for graph, if other calls can wait for it.
+    pub(crate) fn register<'a>(&'a self, cache: &'a RunningLoads) -> Option<Registration<'a>> {
+        (self.kind != LoadKind::Bypass).then(|| cache.register(&self.keys, &self.waits))
     }
 
     /// This loader, and those that wait for it.
@@ -107,6 +115,7 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
             outer: OnceLock::new(),
             has_stalled: AtomicBool::new(false),
             bypasses: Semaphore::new(bypasses_max),
+            waits: Arc::default(),
         })
     }
 
@@ -120,8 +129,8 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
     ) -> T {
         let Some(scope) = LoadScope::current() else { return answers.await };
         let bypass = Box::pin(async {
-            let keys = requests.iter().map(|(key, _)| self.hash(key)).collect();
-            if self.wait_for_stall(&scope, &keys).await {
+            let wait = self.begin_wait(&scope, &requests);
+            if self.wait_for_stall(&scope, &wait).await {
                 let _permit = scope.bypasses.acquire().await;
                 self.bypass(&scope, requests, batch_loader, options).await;
             }
@@ -134,9 +143,18 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
         }
     }
 
-    /// Returns true as soon as a call for these keys may be waiting for itself; false if it must keep waiting.
-    async fn wait_for_stall(&self, scope: &LoadScope, keys: &HashSet<u64>) -> bool {
-        if scope.is_endless(keys) {
+    fn begin_wait(&self, scope: &LoadScope, requests: &[Requested<K, V>]) -> Arc<Wait> {
+        let requests = requests.iter().map(|(key, it)| (self.hash(key), Weak::clone(it) as _));
+        let wait =
+            Arc::new(Wait { cache: Arc::clone(&self.running), requests: requests.collect() });
+        scope.chain().for_each(|it| it.waits.add(&wait));
+        wait
+    }
+
+    /// Returns true as soon as a call may be waiting for itself; false if it must keep waiting.
+    async fn wait_for_stall(&self, scope: &LoadScope, wait: &Arc<Wait>) -> bool {
+        let keys: HashSet<_> = wait.requests.iter().map(|(key, _)| *key).collect();
+        if scope.is_endless(&keys) {
             return false;
         }
         let held_count =
@@ -149,15 +167,20 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
         if held_count == 0 && !is_in_batch && !has_permit {
             return false;
         }
-        let deadline = Instant::now() + WAIT_MAX.min(self.levels.settings.timeout_hard / 4);
+        let wait_max = WAIT_MAX.min(self.levels.settings.timeout_hard / 4);
+        let mut suspected_since = Instant::now();
         let mut pause = PAUSE_MIN;
         loop {
             sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
             let has_stalled = scope.chain().any(|it| it.has_stalled.load(Ordering::Relaxed));
+            let is_suspected = is_in_batch && wait.may_be_deadlocked();
+            if !is_suspected {
+                suspected_since = Instant::now();
+            }
             if held_count > 0
                 || has_permit && self.degraded_loads.available_permits() == 0
-                || is_in_batch && (has_stalled || Instant::now() >= deadline)
+                || is_suspected && (has_stalled || suspected_since.elapsed() >= wait_max)
             {
                 return true;
             }

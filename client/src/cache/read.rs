@@ -131,6 +131,9 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// times out, all waiters get the error and nothing is stored; the next call loads again. Dropping the
     /// future affects no other caller: a load that has started is completed and stored.
     ///
+    /// A call waits for at most two loads of other processes that leave no value, and for none if the last
+    /// value of the key could not be stored. Then it loads without storing the result.
+    ///
     /// A value past its soft deadline is returned immediately, or after the soft timeout, while it is
     /// refreshed. It is also returned if the refresh fails. A value past its hard deadline is never returned.
     ///
@@ -140,7 +143,7 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// this future is dropped, and when it is not polled for a second.
     ///
     /// A loader may call the cache. If such a call could wait for its own caller, it runs its loader without
-    /// sharing or caching the result: within a batch after at most a second, and during an outage if the limit
+    /// sharing or caching the result: within a batch after a second of such a wait, and during an outage if the limit
     /// of loads is reached. This does not cover calls in a task that the loader spawns.
     ///
     /// ```
@@ -537,6 +540,7 @@ fn new_waiter<V>(
             request: Arc::new(Mutex::new(Request { answer, loader })),
             span: Span::none(),
             has_found_unreadable: false,
+            awaited_loads_count: 0,
             options: Arc::clone(options),
             is_uncounted,
             arrived_at,

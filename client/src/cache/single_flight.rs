@@ -27,6 +27,9 @@
 //! long loads without a lease: after one lease duration if no lease is granted, and after 2.5 lease durations
 //! if other processes had leases and failed, so that after each failure one caller loads, and not all
 //! waiters. If a task fails, because a codec or a near level panics, its waiters get an error.
+//!
+//! **Processes do not fail in turn.** A caller also loads without a lease after two loads of other processes
+//! that have left no value, and at once if its key is [unstorable](super::unstorable).
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -50,6 +53,7 @@ use super::nested::{LoadKind, LoadScope};
 use super::options::LoadOptions;
 use super::settings::EntryTimes;
 use super::verify::Verifier;
+use super::wait_graph::RunningLoads;
 use super::{Key, SourceEntry};
 use crate::Clock;
 use crate::level::CachedRef;
@@ -61,6 +65,9 @@ const STALE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Pause before the next lookup if the level has neither a value nor a load to wait for.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
+
+/// More than one, so that a single failure causes no stampede.
+const AWAITED_LOADS_COUNT_MAX: u32 = 2;
 
 const SHARDS: usize = 64;
 
@@ -87,6 +94,8 @@ pub(crate) struct Waiter<V> {
     pub(crate) span: Span,
     /// True if a lookup for this waiter has found an unreadable entry.
     pub(crate) has_found_unreadable: bool,
+    /// Loads of other processes that have ended while it waited.
+    pub(crate) awaited_loads_count: u32,
     /// Shared by the waiters of one call.
     pub(crate) options: Arc<LoadOptions>,
     /// True for a read that is not included in the statistics yet.
@@ -105,6 +114,7 @@ type WaitersByKey<K, V> = Mutex<HashMap<K, Vec<Waiter<V>>>>;
 pub(crate) struct SingleFlight<K: Key, V> {
     pub(crate) levels: Levels<K, V>,
     pub(crate) verifier: Verifier<V>,
+    pub(crate) running: Arc<RunningLoads>,
     shards: Box<[WaitersByKey<K, V>]>,
     hasher: RandomState,
     /// For loads while the cluster level is unavailable: limits their number; `source_breaker` stops them if
@@ -175,6 +185,7 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
         Arc::new(Self {
             levels,
             verifier,
+            running: Arc::default(),
             shards,
             hasher: RandomState::new(),
             degraded_loads,
@@ -306,6 +317,8 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
     }
 
     fn answer_hit(&self, mut waiters: Vec<Waiter<V>>, cached: CachedRef<V>) {
+        let levels = &self.single_flight.levels;
+        levels.unstorable.remove(&levels.prefix.name(&self.key));
         for waiter in waiters.iter_mut().filter(|waiter| waiter.is_uncounted) {
             if self.single_flight.verifier.samples()
                 && let Some((loader, _)) = waiter.loader()
@@ -327,12 +340,22 @@ impl<K: Key, V: Send + Sync + 'static> LoadTask<K, V> {
     }
 
     /// Waits for the load of another process.
-    async fn wait(&self, waiters: Vec<Waiter<V>>, at_most: Duration) {
+    async fn wait(&self, mut waiters: Vec<Waiter<V>>, at_most: Duration) {
         let levels = &self.single_flight.levels;
+        if levels.is_unstorable(&self.key)
+            || waiters.iter().any(|waiter| waiter.awaited_loads_count >= AWAITED_LOADS_COUNT_MAX)
+        {
+            self.load(waiters, None, LoadKind::Normal).await;
+            return;
+        }
+        let at_most = at_most.min(levels.settings.lease());
         let started_at = Instant::now();
-        let result = levels.wait(&self.key, at_most.min(levels.settings.lease())).await;
+        let result = levels.wait(&self.key, at_most).await;
         if result.is_err() || started_at.elapsed() < RETRY_DELAY {
             sleep(RETRY_DELAY).await;
+        } else if started_at.elapsed() < at_most {
+            waiters.extend(self.take_new_waiters());
+            waiters.iter_mut().for_each(|waiter| waiter.awaited_loads_count += 1);
         }
         // Longer than one lease: the waiters may have arrived before it was granted, and one of them gets the
         // next lease when it expires.
@@ -491,6 +514,8 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
     ) -> Result<T, LoadError> {
         let timeout_max = self.levels.settings.timeout_hard;
         self.levels.stats.loaded();
+        let _registration = scope.register(&self.running);
+        let scope = Arc::clone(&scope);
         let load = run_in_task(
             move || scope.enter(loader()).boxed(),
             options.timeout_hard.map_or(timeout_max, |timeout| timeout.min(timeout_max)),

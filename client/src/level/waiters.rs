@@ -48,7 +48,7 @@ impl LoadWaiters {
     /// Waits until `remaining_load_time` reports that the key is not being loaded, at most for `at_most`.
     /// `remaining_load_time` receives its deadline, and returns the remaining time of the load, or `None` if
     /// there is none. It is called again when the key is woken, and with increasing pauses, because
-    /// notifications may be lost.
+    /// notifications may be lost. The wait also ends if the remaining time grows: the next load has begun.
     ///
     /// # Errors
     /// Those of `remaining_load_time`.
@@ -63,14 +63,15 @@ impl LoadWaiters {
     {
         let deadline = Instant::now() + at_most.min(WAIT_MAX);
         let mut pause = POLL_INTERVAL_MIN;
+        let mut remaining = Duration::MAX;
         loop {
             let notified = self.notifier(key).notified();
             tokio::pin!(notified);
             // Must precede the lookup, which makes the server send the notification.
             notified.as_mut().enable();
-            let remaining = match remaining_load_time(deadline).await {
-                Ok(Some(remaining)) => remaining,
-                Ok(None) => return Ok(()),
+            remaining = match remaining_load_time(deadline).await {
+                Ok(Some(time)) if time <= remaining => time,
+                Ok(_) => return Ok(()),
                 Err(_) if Instant::now() >= deadline => return Ok(()),
                 Err(error) => return Err(error),
             };
