@@ -10,6 +10,7 @@ import threading
 from typing import Any
 
 import scatterhoard
+from scatterhoard import ids
 
 Command = dict[str, Any]
 IS_ASYNC = sys.argv[1] == "asyncio"
@@ -104,8 +105,6 @@ async def execute(command: Command) -> Any:
             await done(cache.invalidate_tag(*options["tags"]))
         case "ids":
             if command["cache"] not in generators:
-                from scatterhoard import ids
-
                 kind = ids.AsyncIdGenerator if IS_ASYNC else ids.IdGenerator
                 generators[command["cache"]] = kind(*addresses[command["cache"]], lease=1, preferred=0, timeout=60)
             return [str(await done(generators[command["cache"]].next())) for _ in range(*args)]

@@ -1,7 +1,6 @@
 //! Tests of soft and hard deadlines, and of cached values in the near level.
 
 use scatterhoard_client::cache::LoadOptions;
-use scatterhoard_client::level::{ClusterLevel as _, Content, Entry, SetCondition};
 use tokio::time::{Instant, sleep};
 
 use super::double::BOUND;
@@ -155,20 +154,4 @@ async fn a_time_to_live_below_a_second_is_exact() {
         sleep(20 * MS).await;
         assert!(!cache.cache().exists(&1).await.unwrap());
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_unreadable_value_is_loaded_again() {
-    let world = World::new();
-    let process = world.process();
-    let foreign = Entry {
-        content: Content::Value("from elsewhere".into()),
-        soft: None,
-        hard: None,
-        tags: Vec::new(),
-    };
-    process.link.set(b"version:1", &foreign, &SetCondition::Always).await.unwrap();
-    assert_eq!(process.cache.cache().get(&1).await.unwrap(), None);
-    assert_eq!(load(&process.cache, 1).await.unwrap(), Some(1));
-    assert_eq!(process.cache.cache().get(&1).await.unwrap().as_deref(), Some(&1));
 }

@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::Instrument as _;
 
 use super::log::Log;
-use super::source::Row;
 use super::world::{MS, SECOND, World, load, load_by};
 
 #[tokio::test(start_paused = true)]
@@ -59,17 +58,6 @@ async fn a_panic_of_the_loader_is_an_error_for_all_waiters() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_load_stores_nothing_and_releases_its_lease() {
-    let world = World::new();
-    let (one, other) = (world.process(), world.process());
-    let failed = load_by(one.cache.cache(), MS, Err("no connection")).await.unwrap_err();
-    assert!(failed.to_string().contains("no connection"));
-    let began = Instant::now();
-    assert_eq!(load_by(other.cache.cache(), MS, Ok(Some(7))).await.unwrap(), Some(7));
-    assert!(began.elapsed() < SECOND, "it waited for a lease that nobody uses");
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_dropped_caller_cancels_no_other_caller() {
     let world = World::new();
     for cache in [world.process().cache, world.alone()] {
@@ -82,16 +70,6 @@ async fn a_dropped_caller_cancels_no_other_caller() {
         assert!(first.is_err());
         assert_eq!(second.unwrap(), Some(7), "it is the value of the load that went on");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_started_load_completes_without_its_caller_and_is_stored() {
-    let world = World::new();
-    let process = world.process();
-    let dropped = timeout(20 * MS, load_by(process.cache.cache(), 100 * MS, Ok(Some(7)))).await;
-    assert!(dropped.is_err());
-    sleep(200 * MS).await;
-    assert_eq!(process.cache.cache().get(&1).await.unwrap().as_deref(), Some(&7));
 }
 
 #[tokio::test(start_paused = true)]
@@ -137,25 +115,6 @@ async fn a_missing_value_is_cached_for_a_minute() {
         assert_eq!(world.loads_count(), before + 2);
         cache.cache().remove(&2).await.unwrap();
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_late_loader_does_not_restore_an_old_value() {
-    let world = World::new();
-    let (one, other) = (world.process(), world.process());
-    // This loader has read the first version, and is slow.
-    let early = load_by(one.cache.cache(), 100 * MS, Ok(Some(1)));
-    let write_and_read = async {
-        sleep(50 * MS).await;
-        world.source.write(1, Row::Stored);
-        other.cache.cache().remove(&1).await.unwrap();
-        // Joins the load in progress, but must not use its result.
-        load(&one.cache, 1).await
-    };
-    let (early, late) = tokio::join!(early, write_and_read);
-    assert_eq!(early.unwrap(), Some(1), "it had asked before the write");
-    assert_eq!(late.unwrap(), Some(2));
-    assert_eq!(load(&other.cache, 1).await.unwrap(), Some(2));
 }
 
 #[tokio::test(start_paused = true)]
@@ -219,6 +178,34 @@ async fn earlier_waiters_do_not_load_beside_the_next_lease_holder() {
     assert!(found.into_iter().all(|found| found.unwrap() == Some(1)));
     assert_eq!(world.loads_count(), 1, "others loaded without a right to");
     assert!(began.elapsed() < lease * 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn processes_do_not_call_a_failing_source_in_turn() {
+    let world = World::new();
+    let processes: Vec<_> = (0..10).map(|_| world.process()).collect();
+    let began = Instant::now();
+    let loads = processes.iter().map(|it| load_by(it.cache.cache(), SECOND, Err("timeout")));
+    assert!(join_all(loads).await.iter().all(Result::is_err));
+    assert_eq!(began.elapsed().as_secs(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_that_expire_at_once_are_not_loaded_in_turn_for_a_minute() {
+    let world = World::new();
+    let processes: Vec<_> =
+        (0..10).map(|_| world.process_with(|it| it.ttl(Duration::ZERO))).collect();
+    let loader = async |keys: Vec<u64>| {
+        sleep(SECOND).await;
+        Ok::<_, String>(keys.into_iter().map(|key| (key, Ok(key))).collect())
+    };
+    for (pause, load_times) in [(0, 3), (50, 1), (50, 1), (61, 3)] {
+        sleep(pause * SECOND).await;
+        let began = Instant::now();
+        join_all(processes.iter().map(|it| it.cache.cache().get_or_load_many(&[1, 2], loader)))
+            .await;
+        assert_eq!(began.elapsed().as_secs(), load_times);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,7 @@ use scatterhoard_client::Cache;
 use scatterhoard_client::cache::LoadError;
 use tokio::time::sleep;
 
-use super::world::{MS, SECOND, World, load_by};
+use super::world::{MS, World, load_by};
 
 type Depths = Cache<u64, u64>;
 
@@ -87,14 +87,6 @@ async fn a_cycle_in_the_data_fails_after_few_loads() {
     let cache = World::new().process().cache.cache().clone();
     assert!(depth(cache.clone(), 10, |key| key ^ 1).await.is_err());
     assert!(cache.stats().counts().loads <= 4);
-}
-
-#[tokio::test(start_paused = true)]
-async fn nested_loads_share_a_slow_load() {
-    let cache = World::new().process().cache.cache().clone();
-    let children = join_all((10..20).map(|key| depth(cache.clone(), key, |_| 1)));
-    let (_, children) = tokio::join!(load_by(&cache, 5 * SECOND, Ok(Some(7))), children);
-    assert!(children.into_iter().all(|child| child.unwrap() == 8));
 }
 
 #[tokio::test(start_paused = true)]

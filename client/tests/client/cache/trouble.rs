@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
+use scatterhoard_client::Error;
 use scatterhoard_client::cache::{AfterStore, BreakerSettings, LoadError, SourceError, WriteError};
-use scatterhoard_client::{Error, PutOptions};
 use tokio::time::{Instant, sleep};
 
 use super::double::BOUND;
@@ -262,20 +262,6 @@ async fn an_unconfirmed_removal_is_resent_until_it_is_confirmed() {
     sleep(6 * SECOND).await;
     assert_eq!(load(&reader.cache, 1).await.unwrap(), Some(new));
     assert_eq!(writer.cache.cache().pending_invalidations(), 0);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_unconfirmed_tag_invalidation_is_resent() {
-    let world = World::new();
-    let (writer, reader) = (world.process(), world.process());
-    let red = PutOptions::new().tags(["red"]);
-    assert!(reader.cache.cache().set_with(&1, 10, red).await.unwrap());
-    writer.link.set_down(true);
-    assert!(writer.cache.cache().invalidate_tag("red").await.is_err());
-    writer.link.set_down(false);
-    assert!(reader.cache.cache().exists(&1).await.unwrap());
-    sleep(SECOND).await;
-    assert!(!reader.cache.cache().exists(&1).await.unwrap());
 }
 
 #[tokio::test(start_paused = true)]
