@@ -178,6 +178,12 @@ pub(crate) struct WorkArgs {
     /// A queue takes two forms of a key for two rows, and does not keep their order.
     #[arg(long)]
     pub(crate) strict_keys: bool,
+    /// Send no query while no operation is pending, so that a serverless database can be suspended
+    ///
+    /// By default, one query for each queue looks for lost batches every 10 s. With this flag, a restore of the database is
+    /// noticed at the start, or with the next writes. The relay of --outbox still polls.
+    #[arg(long)]
+    pub(crate) no_idle_checks: bool,
     /// Serve /metrics, /health and /ready: PORT on loopback, or HOST:PORT [default: off]
     ///
     /// /health answers while the program runs. /ready answers 503 while the cluster or the database makes batches fail. The

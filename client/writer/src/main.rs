@@ -121,6 +121,9 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
         for statement in &allowed.statements {
             worker = worker.statement(statement);
         }
+        if args.no_idle_checks {
+            worker = worker.no_idle_checks();
+        }
         workers.push((queue, worker.period(args.period).start()));
         info!(queue, "started");
     }

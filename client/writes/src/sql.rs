@@ -1,5 +1,6 @@
 //! Databases that are reached through `sqlx`: PostgreSQL and SQLite.
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -258,7 +259,15 @@ impl TransactionalSink for SqlSink {
         bucket: &str,
         _token: WorkerToken,
     ) -> Result<BatchNumber, SinkError> {
-        with_database!(self, database => database.last_written_batch(bucket).await)
+        let receipts = self.last_written_batches(&[bucket.to_owned()]).await?;
+        Ok(receipts.and_then(|it| it.get(bucket).copied()).unwrap_or_default())
+    }
+
+    async fn last_written_batches(
+        &self,
+        buckets: &[String],
+    ) -> Result<Option<HashMap<String, BatchNumber>>, SinkError> {
+        with_database!(self, database => database.last_written_batches(buckets).await).map(Some)
     }
 
     async fn write(&self, bucket: &str, batch: &Batch) -> Result<BatchCounts, SinkError> {

@@ -1,5 +1,7 @@
 //! Databases that write each batch exactly once.
 
+use std::collections::HashMap;
+
 use scatterhoard_pending::{Batch, BatchNumber, Changes, Row, WorkerToken};
 
 /// A database with transactions, which stores a *receipt* for each bucket: the number of the last written batch, and the
@@ -32,6 +34,19 @@ pub trait TransactionalSink: Send + Sync + 'static {
         token: WorkerToken,
     ) -> impl Future<Output = Result<BatchNumber, SinkError>> + Send {
         self.fence(bucket, token)
+    }
+
+    /// Returns the numbers in the receipts of these buckets, from one query. Buckets without a receipt are left out. The
+    /// default is `None`: workers then call [`Self::last_written_batch`] for each bucket, and cannot tell that a receipt
+    /// is missing.
+    ///
+    /// # Errors
+    /// See [`SinkError`].
+    fn last_written_batches(
+        &self,
+        _buckets: &[String],
+    ) -> impl Future<Output = Result<Option<HashMap<String, BatchNumber>>, SinkError>> + Send {
+        std::future::ready(Ok(None))
     }
 
     /// Writes a batch in one transaction: stores its number in the receipt, which must have the token of the batch and a

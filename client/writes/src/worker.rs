@@ -21,10 +21,12 @@ use crate::{BatchCounts, TransactionalSink, Transport, Writes};
 
 mod allow_list;
 mod bucket;
+mod checks;
 
 use allow_list::AllowList;
 pub(crate) use allow_list::RunningWorkers;
 use bucket::{BucketWorker, Next};
+use checks::Checks;
 
 /// Maximum pause after an error: after an outage, all batches are written within seconds.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -120,11 +122,14 @@ pub struct WorkerBuilder<S> {
     timeout: Duration,
     rows_max: u32,
     concurrency: usize,
+    has_idle_checks: bool,
 }
 
 struct Shared<S> {
     transport: Arc<dyn Transport>,
     queue: String,
+    /// The names of its buckets.
+    buckets: Vec<String>,
     sink: S,
     allow_list: Arc<AllowList>,
     period: Duration,
@@ -142,6 +147,8 @@ struct Shared<S> {
     failing_count: Arc<AtomicUsize>,
     /// True if the user of the cluster may not read buckets.
     is_query_denied: AtomicBool,
+    has_idle_checks: bool,
+    checks: Checks,
     warnings: Warnings,
 }
 
@@ -157,6 +164,7 @@ impl Worker {
             timeout: Duration::from_secs(30),
             rows_max: 1000,
             concurrency: 4,
+            has_idle_checks: true,
         }
     }
 
@@ -253,6 +261,15 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
         Self { concurrency: concurrency.clamp(1, usize::from(BucketNumber::COUNT)), ..self }
     }
 
+    /// Sends nothing to the database while no operation is pending, so that a serverless one can be suspended. By default,
+    /// one query every 10 s looks for batches that the database has lost.
+    ///
+    /// The worker still checks at its start, and while it writes. After a restore of the database, loads with pending
+    /// operations can fail until then.
+    pub fn no_idle_checks(self) -> Self {
+        Self { has_idle_checks: false, ..self }
+    }
+
     /// Starts the worker on the current runtime.
     ///
     /// # Panics
@@ -260,9 +277,11 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
     #[must_use]
     pub fn start(self) -> Worker {
         let report = Arc::<Mutex<WorkerReport>>::default();
+        let name = |number: BucketNumber| format!("{}:{}", self.writes.queue(), number.number());
         let shared = Arc::new(Shared {
             transport: Arc::clone(self.writes.transport()),
             queue: self.writes.queue().to_owned(),
+            buckets: BucketNumber::all().map(name).collect(),
             sink: self.sink,
             allow_list: self.writes.workers().register(self.allow_list),
             period: self.period,
@@ -275,6 +294,8 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
             denial: Arc::default(),
             failing_count: Arc::default(),
             is_query_denied: AtomicBool::new(false),
+            has_idle_checks: self.has_idle_checks,
+            checks: Checks::new(),
             warnings: Warnings::default(),
         });
         shared.register_counters();
@@ -282,10 +303,9 @@ impl<S: TransactionalSink> WorkerBuilder<S> {
         let unflushed_count = Arc::new(AtomicUsize::new(BucketNumber::COUNT.into()));
         let mut tasks = JoinSet::new();
         // Each worker has high ids for as many buckets as the others, but in another order.
-        let mut buckets: Vec<_> = BucketNumber::all().collect();
+        let mut buckets = shared.buckets.clone();
         buckets.sort_by_cached_key(|_| random());
-        for (rank, number) in (1..).zip(buckets) {
-            let bucket = format!("{}:{}", shared.queue, number.number());
+        for (rank, bucket) in (1..).zip(buckets) {
             let worker = BucketWorker::new(Arc::clone(&shared), bucket, rank);
             tasks.spawn(work(worker, flush.clone(), stop.clone(), Arc::clone(&unflushed_count)));
         }

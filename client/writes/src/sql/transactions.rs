@@ -1,5 +1,6 @@
 //! Transactions with receipts.
 
+use std::collections::HashMap;
 use std::ops::Range;
 
 use futures_util::future::BoxFuture;
@@ -32,17 +33,27 @@ impl<D: Dialect> Database<D> {
         Template::new(sql.replacen("scatterhoard_", &start, 1), values)
     }
 
-    pub(super) async fn last_written_batch(&self, bucket: &str) -> Result<BatchNumber, SinkError> {
-        let select =
-            self.own("SELECT number FROM scatterhoard_batches WHERE bucket = ?", [bucket.into()]);
+    pub(super) async fn last_written_batches(
+        &self,
+        buckets: &[String],
+    ) -> Result<HashMap<String, BatchNumber>, SinkError> {
+        // `NULL` keeps an empty list valid.
+        let list = ", ?".repeat(buckets.len());
+        let sql =
+            format!("SELECT bucket, number FROM scatterhoard_batches WHERE bucket IN (NULL{list})");
+        let select = self.own(&sql, Vec::from_iter(buckets.iter().cloned().map(Value::Text)));
         let mut guard = self.acquire().await?;
         let result =
             async { Ok(self.begin_read(&mut guard.connection).await?.fetch(&select).await?) };
         let result = result.await;
-        match guard.finish(result)?.first().map(Vec::as_slice) {
-            Some([Value::Int(number)]) => Ok(BatchNumber(number.cast_unsigned())),
-            _ => Ok(BatchNumber(0)),
-        }
+        let rows = guard.finish(result)?;
+        let receipts = rows.iter().filter_map(|row| match &row[..] {
+            [Value::Text(bucket), Value::Int(number)] => {
+                Some((bucket.clone(), BatchNumber(number.cast_unsigned())))
+            }
+            _ => None,
+        });
+        Ok(receipts.collect())
     }
 
     pub(super) async fn fence(

@@ -291,6 +291,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             // The cluster has lost the confirmation. The receipt must not be raised to an unwritten batch.
             self.confirmed = BatchNumber(0);
         }
+        self.shared.checks.start_round_if_due();
         let written = tokio::select! {
             biased;
             written = self.write_once(&mut batch) => written?,

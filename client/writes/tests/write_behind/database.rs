@@ -16,6 +16,8 @@ pub(crate) struct Database {
     pub(crate) gate: Option<Arc<Notify>>,
     /// If set, a transaction takes this time.
     pub(crate) latency: Option<Duration>,
+    /// True if it reads several receipts with one call.
+    pub(crate) lists_receipts: bool,
 }
 
 #[derive(Default)]
@@ -24,11 +26,17 @@ struct Tables {
     /// Number and token.
     receipts: HashMap<String, (BatchNumber, u64)>,
     is_down: bool,
+    calls_count: u64,
 }
 
 impl Database {
     pub(crate) fn set_down(&self, is_down: bool) {
         self.tables.lock().is_down = is_down;
+    }
+
+    /// Returns the number of calls of the sink since the last time.
+    pub(crate) fn take_calls_count(&self) -> u64 {
+        std::mem::take(&mut self.tables.lock().calls_count)
     }
 
     pub(crate) fn lose_receipts(&self) {
@@ -60,7 +68,8 @@ impl Database {
     }
 
     fn tables(&self) -> Result<parking_lot::MutexGuard<'_, Tables>, SinkError> {
-        let tables = self.tables.lock();
+        let mut tables = self.tables.lock();
+        tables.calls_count += 1;
         if tables.is_down { Err(SinkError::Unavailable("down".to_owned())) } else { Ok(tables) }
     }
 }
@@ -96,6 +105,18 @@ impl TransactionalSink for Database {
         }
         *current = token.0;
         Ok(*number)
+    }
+
+    async fn last_written_batches(
+        &self,
+        buckets: &[String],
+    ) -> Result<Option<HashMap<String, BatchNumber>>, SinkError> {
+        if !self.lists_receipts {
+            return Ok(None);
+        }
+        let tables = self.tables()?;
+        let receipt = |name: &String| Some((name.clone(), tables.receipts.get(name)?.0));
+        Ok(Some(buckets.iter().filter_map(receipt).collect()))
     }
 
     async fn write(&self, bucket: &str, batch: &Batch) -> Result<BatchCounts, SinkError> {

@@ -120,3 +120,43 @@ async fn the_next_batch_does_not_hide_lost_ones() {
             .expect("raised at the start");
     }
 }
+
+/// A queue that has written to each of its buckets.
+async fn used_queue() -> (Writes, Database) {
+    let (_, writes) = queue();
+    let mut database = database();
+    database.lists_receipts = true;
+    for id in 2..1000 {
+        writes.add(Counter::new("posts", "likes").row("id", id), 1).await.expect("accepted");
+    }
+    assert_eq!(work(&writes, &database).await.batches, 64);
+    database.take_calls_count();
+    (writes, database)
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_buckets_share_one_query_for_their_receipts() {
+    let (writes, database) = used_queue().await;
+    let worker = Worker::builder(&writes, database.clone()).table("posts").start();
+    sleep(51 * SECOND).await;
+    assert_eq!(database.take_calls_count(), 6);
+    database.lose_receipts();
+    sleep(10 * SECOND).await;
+    assert_eq!(worker.report().outdated_receipts, 64);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_idle_checks_a_restore_is_noticed_at_the_start_and_with_the_next_write() {
+    let (writes, database) = used_queue().await;
+    database.lose_receipts();
+    let worker = Worker::builder(&writes, database.clone()).table("posts").no_idle_checks().start();
+    for restores_count in 1..=3 {
+        sleep(3 * SECOND).await;
+        assert_eq!(worker.report().outdated_receipts, 64 * restores_count);
+        database.take_calls_count();
+        database.lose_receipts();
+        sleep(90 * SECOND).await;
+        assert_eq!(database.take_calls_count(), 0);
+        like(&writes).await;
+    }
+}

@@ -8,17 +8,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use scatterhoard_pending::{Answer, Batch, BatchNumber, POSSIBLY_WRITTEN, Query, Row, WorkerToken};
-use tokio::time::Instant;
 use tracing::info;
 
 use super::{BucketError, BucketWorker, Lease};
 use crate::TransactionalSink;
-
-/// Time between two checks of a bucket without batches.
-const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The number of a batch is a version of its partition: the time in milliseconds, followed by so many bits.
 const SEQUENCE_BITS: u32 = 11;
@@ -30,17 +25,28 @@ pub(super) const FOREIGN_RECEIPT: &str = "another cluster or database uses the s
 impl<S: TransactionalSink> BucketWorker<S> {
     /// Checks the receipt of a bucket without a batch, if that is due.
     pub(super) async fn check_idle(&mut self, token: WorkerToken) -> Result<(), BucketError> {
-        if self.is_ending || self.checked_at.is_some_and(|at| at.elapsed() < CHECK_INTERVAL) {
+        if self.shared.has_idle_checks {
+            self.shared.checks.start_round_if_due();
+        }
+        let round = self.shared.checks.round();
+        if self.is_ending || self.checked_at >= Some(round.started_at) {
             return Ok(());
         }
         let confirmed = self.query_confirmed().await.unwrap_or(self.confirmed);
         if confirmed > BatchNumber(0) {
-            let written = self.shared.sink.last_written_batch(&self.bucket, token);
-            if self.with_timeout(written).await?? < confirmed {
+            let sink = &self.shared.sink;
+            let receipts =
+                round.receipts.get_or_try_init(|| sink.last_written_batches(&self.shared.buckets));
+            let written = match self.with_timeout(receipts).await?? {
+                Some(receipts) => receipts.get(&self.bucket).copied().unwrap_or_default(),
+                None => self.with_timeout(sink.last_written_batch(&self.bucket, token)).await??,
+            };
+            // Another worker may have written since the query, so only the fence decides.
+            if written < confirmed {
                 self.lease = Some(Lease { token, written: Some(self.fence(token).await?) });
             }
         }
-        self.checked_at = Some(Instant::now());
+        self.checked_at = Some(round.started_at);
         Ok(())
     }
 
