@@ -105,7 +105,7 @@ pub struct WorkerReport {
     pub rejected_rows: u64,
     /// Errors after which a batch is repeated.
     pub failures: u64,
-    /// Operations that may be written twice, because their partition has lost the confirmation of a batch.
+    /// Operations that may be written twice, because the confirmation or the receipt of a batch is lost.
     pub possibly_repeated_operations: u64,
     /// Times that the database lacked batches of a bucket which it had committed. Their operations are lost.
     pub outdated_receipts: u64,

@@ -10,10 +10,11 @@ use scatterhoard_pending::Value;
 use sqlx::migrate::{Migrate, MigrateError, Migration, MigrationType, Migrator};
 use sqlx::{Pool, SqlSafeStr as _};
 use tokio::time::sleep;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::dialect::Dialect;
 use super::render::{Rendered, render};
+use super::statement_error::message;
 
 /// The table in which sqlx records the migrations of an application.
 pub(super) const APPLICATION_TABLE: &str = "_sqlx_migrations";
@@ -64,8 +65,27 @@ where
     match migrate(pool, &Migrator::with_migrations(migrations), MIGRATIONS_TABLE).await {
         // The user may not add the records.
         Err(MigrateError::Execute(sqlx::Error::Database(_))) if is_complete => Ok(()),
+        Ok(_) if !is_complete => Ok(create_dropped_tables(pool).await?),
         result => result.map(drop),
     }
+}
+
+/// Creates the tables that are missing although their migrations are recorded. A running worker does not: it could get in
+/// the way of a restore.
+async fn create_dropped_tables<D: Dialect>(pool: &Pool<D>) -> Result<(), sqlx::Error> {
+    let mut connection = pool.acquire().await?;
+    for ((_, content, sql), table) in MIGRATIONS.into_iter().zip(OWN_TABLES) {
+        if !D::has_table(&mut connection, table).await? {
+            match D::execute_text(&mut connection, sql).await {
+                Ok(()) => {
+                    warn!("{table} was dropped, and is created again; the {content} are lost")
+                }
+                // Another process may have been faster, and this one may not need the table.
+                Err(error) => warn!("{table} was dropped, and `{sql}` failed: {}", message(&error)),
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Applies the migrations that `table` has not recorded, each in a transaction of its own. Returns their versions.

@@ -211,7 +211,8 @@ impl<D: Dialect> Session<'_, D> {
         is_one(self.execute(&with_key::<D>(statement, &table, row)?).await?)
     }
 
-    /// Returns all columns of a row, and the number of the last batch of a bucket, from one snapshot.
+    /// Returns all columns of a row, and the number of the last batch of a bucket, from one snapshot. If the name of the
+    /// bucket is empty, it does not need the table of receipts.
     pub(super) async fn load(
         &mut self,
         row: &Row<'_>,
@@ -219,11 +220,17 @@ impl<D: Dialect> Session<'_, D> {
     ) -> Result<(Option<Record>, BatchNumber), StatementError> {
         let table = self.table(row.table()).await?;
         let sql = format!("SELECT 1 AS \"row exists\", * FROM {} AS target", table.name);
-        let mut select = with_key::<D>(Template::new(sql, [bucket.into()]), &table, row)?;
+        let mut select = with_key::<D>(Template::new(sql, []), &table, row)?;
+        let mut receipt = "NULL".to_owned();
+        if !bucket.is_empty() {
+            let prefix = &self.catalog.own_prefix;
+            receipt = format!("SELECT number FROM {prefix}scatterhoard_batches WHERE bucket = ?");
+            select.values.insert(0, bucket.into());
+        }
         select.sql = format!(
-            "SELECT COALESCE((SELECT number FROM {}scatterhoard_batches WHERE bucket = ?), 0), \
+            "SELECT COALESCE(({receipt}), 0), \
              found.* FROM (SELECT 1) AS one LEFT JOIN ({}) AS found ON TRUE LIMIT 2",
-            self.catalog.own_prefix, select.sql
+            select.sql
         );
         let mut records = self.fetch_records(rendered::<D>(&select)?).await?;
         match &mut records[..] {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::FutureExt as _;
 use scatterhoard_pending::{Identifier, InvalidRow, Row};
 use serde_json::value::RawValue;
+use tracing::info;
 
 use super::session::TableRow;
 use super::values::value;
@@ -57,9 +58,15 @@ impl SqlTable {
 impl ReplaySink<JsonRow> for SqlTable {
     async fn position(&self, file: &ReplayFile) -> Result<Option<u64>, Reason> {
         let (table, file) = (&self.name, file.id());
-        Ok(Some(
-            with_database!(self.sink, database => database.replay_position(table, file).await)?,
-        ))
+        let position =
+            with_database!(self.sink, database => database.replay_position(table, file).await)?;
+        if position == 0 {
+            info!(
+                file,
+                "scatterhoard_replays has no progress for this file; all its rows are inserted"
+            );
+        }
+        Ok(Some(position))
     }
 
     async fn write(

@@ -46,7 +46,7 @@ impl<D: Dialect> Database<D> {
         let result =
             async { Ok(self.begin_read(&mut guard.connection).await?.fetch(&select).await?) };
         let result = result.await;
-        let rows = guard.finish(result)?;
+        let rows = guard.finish(result).map_err(with_remedy)?;
         let receipts = rows.iter().filter_map(|row| match &row[..] {
             [Value::Text(bucket), Value::Int(number)] => {
                 Some((bucket.clone(), BatchNumber(number.cast_unsigned())))
@@ -97,7 +97,7 @@ impl<D: Dialect> Database<D> {
         let mut guard = self.acquire().await?;
         let result = async {
             let mut session = self.begin(&mut guard.connection).await?;
-            session.execute_own(insert).await?;
+            session.execute(insert).await?;
             let rows = session.fetch(read).await?;
             session.commit().await?;
             match rows.first().map(Vec::as_slice) {
@@ -106,7 +106,7 @@ impl<D: Dialect> Database<D> {
             }
         };
         let result = result.await;
-        Ok(guard.finish(result)?)
+        guard.finish(result).map_err(with_remedy)
     }
 
     pub(super) async fn write(
@@ -255,6 +255,17 @@ impl<D: Dialect> Database<D> {
             Locking::Plain | Locking::Brief => {}
         }
         Ok(session)
+    }
+}
+
+/// For a transaction that uses only the tables of this crate.
+fn with_remedy(failure: Failure) -> SinkError {
+    match failure {
+        Failure::Missing(error) => SinkError::Unavailable(format!(
+            "{error}; grant SELECT, INSERT and UPDATE on this table, or restore it if it was dropped; \
+             a restart creates an empty one"
+        )),
+        other => other.into(),
     }
 }
 

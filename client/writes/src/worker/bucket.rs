@@ -57,6 +57,8 @@ pub(super) struct BucketWorker<S> {
     timeout_factor: u32,
     /// The last batch that this worker tried to write.
     last_batch: Option<BatchNumber>,
+    /// The batch that this worker has frozen, while it has seen no attempt that could have committed it.
+    unwritten: Option<BatchNumber>,
     /// Number of the kinds of `Take` that the bucket has refused. An older cluster does not know the later ones.
     refused_takes_count: u8,
     /// The last batch that this worker has confirmed.
@@ -95,7 +97,11 @@ pub(super) enum Next {
 enum BucketError {
     #[error(transparent)]
     Sink(SinkError),
-    #[error("{}; if this repeats, {}", SinkError::Fenced, receipts::FOREIGN_RECEIPT)]
+    #[error(
+        "{}; if this repeats, row-level security hides it, or {}",
+        SinkError::Fenced,
+        receipts::FOREIGN_RECEIPT
+    )]
     Fenced,
     #[error("cluster: {0}")]
     Cluster(#[from] scatterhoard_client::Error),
@@ -130,6 +136,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             has_failed: false,
             timeout_factor: 1,
             last_batch: None,
+            unwritten: None,
             refused_takes_count: 0,
             confirmed: BatchNumber(0),
             last_unknown: AtomicU64::new(0),
@@ -155,10 +162,18 @@ impl<S: TransactionalSink> BucketWorker<S> {
         self.failed_count = self.failed_count.saturating_add(1);
         self.has_failed = true;
         // Not for each bucket: usually, all of them fail together.
-        if self.failed_count == 1 && self.shared.failing_count.fetch_add(1, Relaxed) == 0 {
+        let is_first =
+            self.failed_count == 1 && self.shared.failing_count.fetch_add(1, Relaxed) == 0;
+        // The first error of a sink may not show the cause yet.
+        let is_new = matches!(error, BucketError::Sink(_))
+            && self.shared.warnings.is_due(&[&error.to_string()]);
+        if is_first || is_new {
             warn!(bucket = self.bucket, %error, "a batch was not written; it will be repeated");
         }
         self.shared.count_failure();
+        if !matches!(error, BucketError::Fenced | BucketError::Sink(SinkError::Unavailable(_))) {
+            self.unwritten = None;
+        }
         if let BucketError::Cluster(error) = &error
             && error.is_permission_denied()
         {
@@ -225,6 +240,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             }
             Reply::Busy { .. } | Reply::Refused(_) => {
                 self.lease = None;
+                self.unwritten = None;
                 let is_over = |since: &mut Instant| since.elapsed() >= STANDBY_DURATION;
                 if self.standby_since.take_if(is_over).is_some() {
                     self.id = worker_id(self.rank);
@@ -287,6 +303,10 @@ impl<S: TransactionalSink> BucketWorker<S> {
         if self.last_batch.replace(number) != Some(number) {
             self.timeout_factor = 1;
         }
+        // Both are versions of the partition, and each failure ends the lease.
+        if number.0 >= token.0 {
+            self.unwritten = Some(number);
+        }
         if self.confirmed >= number {
             // The cluster has lost the confirmation. The receipt must not be raised to an unwritten batch.
             self.confirmed = BatchNumber(0);
@@ -306,7 +326,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
             }
             Reply::Refused(Refusal::UnknownBatch) => {
                 let operations: u64 = batch.rows.iter().map(|row| row.operations_count).sum();
-                self.report_repetitions(number, operations).await;
+                self.report_repetitions(number, operations, receipts::FOREIGN_RECEIPT).await;
                 Err(BucketError::Refused(Refusal::UnknownBatch))
             }
             Reply::Refused(refusal) => Err(BucketError::Refused(refusal)),
@@ -316,10 +336,10 @@ impl<S: TransactionalSink> BucketWorker<S> {
 
     /// Writes the batch unless the database has it. Returns the number of the last batch in the database.
     async fn write_once(&self, batch: &mut Batch) -> Result<BatchNumber, BucketError> {
-        let (token, number) = (batch.token, batch.number);
+        let number = batch.number;
         let written = match self.lease.and_then(|lease| lease.written) {
             Some(written) => written,
-            None => self.fence(token).await?,
+            None => self.fence_for(batch).await?,
         };
         match number.cmp(&written) {
             Ordering::Greater => {

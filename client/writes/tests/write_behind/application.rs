@@ -71,6 +71,13 @@ impl Application {
         matches!(self.database, Database::Postgres(..))
     }
 
+    pub(crate) fn url(&self) -> String {
+        match &self.database {
+            Database::Postgres(_, server) => server.url(),
+            Database::Sqlite(_) => format!("sqlite://{}/app.db", self.directory.path().display()),
+        }
+    }
+
     /// Connects to PostgreSQL with these further parameters in the URL.
     pub(crate) async fn connect(&self, parameters: &str) -> SqlSink {
         let url = format!("{}&{parameters}", self.server().url());

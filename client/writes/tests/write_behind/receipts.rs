@@ -3,16 +3,20 @@
 use std::time::Duration;
 
 use scatterhoard_pending::{Request, WorkerId};
-use scatterhoard_writes::{Counter, WaitError, Worker, WorkerReport, Writes};
+use scatterhoard_writes::{Counter, SqlSink, WaitError, Worker, WorkerReport, Writes};
 use tokio::time::{Instant, sleep};
 
 use crate::application::{Application, row};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Delivery};
 use crate::database::Database;
+use crate::log::Log;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-async fn like(writes: &Writes) {
+pub(crate) const POSTS: &str =
+    "CREATE TABLE posts (id bigint PRIMARY KEY, likes bigint); INSERT INTO posts VALUES (1, 0)";
+
+pub(crate) async fn like(writes: &Writes) {
     let likes = Counter::new("posts", "likes").row("id", 1).with_group(0);
     writes.add(likes, 1).await.expect("accepted");
 }
@@ -99,9 +103,7 @@ async fn loads_work_again_after_the_database_has_lost_batches() {
 
 #[tokio::test]
 async fn the_next_batch_does_not_hide_lost_ones() {
-    let schema =
-        "CREATE TABLE posts (id bigint PRIMARY KEY, likes bigint); INSERT INTO posts VALUES (1, 0)";
-    for app in Application::both(schema).await {
+    for app in Application::both(POSTS).await {
         let worker = app.worker(&app.sink, &["posts"]).start();
         like(&app.writes).await;
         app.wait_until(|| app.cluster.pending_rows() == 0).await;
@@ -119,6 +121,94 @@ async fn the_next_batch_does_not_hide_lost_ones() {
             .await
             .expect("raised at the start");
     }
+}
+
+#[tokio::test]
+async fn a_committed_batch_whose_receipt_is_gone_is_not_repeated_silently() {
+    const DROP_ALL: &str = "DROP TABLE scatterhoard_batches; DROP TABLE scatterhoard_replays; \
+        DROP TABLE scatterhoard_migrations";
+    for app in Application::both(POSTS).await {
+        // The first one also hits the first batch of the bucket.
+        for (change, repeated) in
+            [(DROP_ALL, 1), ("DELETE FROM scatterhoard_batches", 1), ("SELECT 1", 0)]
+        {
+            app.run("UPDATE posts SET likes = 0").await;
+            like(&app.writes).await;
+            app.cluster.set_fault(|request| match request {
+                Request::Confirm { .. } => Delivery::NotSent,
+                _ => Delivery::Done,
+            });
+            let worker = app.worker(&app.sink, &["posts"]).start();
+            app.wait_until(|| worker.report().operations == 1).await;
+            worker.shutdown(Instant::now() + 40 * SECOND).await;
+            app.cluster.set_fault(|_| Delivery::Done);
+
+            app.run(change).await;
+            let report = app.flush(&SqlSink::connect(&app.url()).await.unwrap(), "posts").await;
+            assert_eq!(app.select("likes - 1", "posts").await, repeated.to_string());
+            assert_eq!(report.possibly_repeated_operations, repeated, "{change}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn dropped_receipts_stop_only_batches_and_only_until_a_restart() {
+    for app in Application::both(POSTS).await {
+        let log = Log::start();
+        app.run("DROP TABLE scatterhoard_batches").await;
+        app.sink.put::<()>(row("posts", 1), [("likes", 7)]).await.expect("it needs no receipt");
+        let worker = app.worker(&app.sink, &["posts"]).start();
+        like(&app.writes).await;
+        app.wait_until(|| app.cluster.errors().contains("a restart creates")).await;
+        SqlSink::connect(&app.url()).await.unwrap();
+        assert_eq!(log.count("scatterhoard_batches was dropped"), 1);
+        assert_eq!(app.finish(worker).await.possibly_repeated_operations, 0, "it has only waited");
+        assert_eq!(app.select("likes", "posts").await, "8");
+    }
+}
+
+#[tokio::test]
+async fn batches_wait_with_the_cause_while_their_receipts_are_out_of_reach() {
+    let app = Application::postgres(POSTS).await;
+    app.run(
+        "CREATE ROLE worker; GRANT ALL ON ALL TABLES IN SCHEMA public TO worker; CREATE SCHEMA other; \
+         ALTER TABLE scatterhoard_batches OWNER TO worker",
+    )
+    .await;
+    let log = Log::start();
+    let worker = app.worker(&app.connect("options[role]=worker").await, &["posts"]).start();
+    like(&app.writes).await;
+    for (change, cause, repair) in [
+        (
+            "ALTER TABLE @ OWNER TO app",
+            "; grant SELECT",
+            "GRANT SELECT, INSERT, UPDATE ON @ TO worker",
+        ),
+        (
+            "ALTER TABLE @ ENABLE ROW LEVEL SECURITY",
+            "security policy for table",
+            "CREATE POLICY open ON @ USING (true)",
+        ),
+        (
+            "CREATE POLICY shut ON @ AS RESTRICTIVE FOR UPDATE USING (false)",
+            "security hides it",
+            "DROP POLICY shut ON @",
+        ),
+        (
+            "ALTER TABLE @ SET SCHEMA other",
+            "does not exist",
+            "ALTER TABLE other.@ SET SCHEMA public",
+        ),
+    ] {
+        app.wait_until(|| app.cluster.pending_rows() == 0).await;
+        app.run(&change.replace('@', "scatterhoard_batches")).await;
+        like(&app.writes).await;
+        app.wait_until(|| app.cluster.errors().contains(cause) && log.count(cause) > 0).await;
+        app.run(&repair.replace('@', "scatterhoard_batches")).await;
+    }
+    let report = app.finish(worker).await;
+    assert_eq!((report.outdated_receipts, report.possibly_repeated_operations), (0, 0));
+    assert_eq!(app.select("likes", "posts").await, "5");
 }
 
 /// A queue that has written to each of its buckets.

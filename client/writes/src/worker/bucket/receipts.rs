@@ -2,6 +2,7 @@
 //!
 //! | the receipt is | cause | action |
 //! |---|---|---|
+//! | missing | its table was emptied or dropped, or the bucket is new | As for a lower one. A batch that may be committed counts as possibly repeated. |
 //! | lower | the database has lost batches | It is raised, because loads refuse an outdated receipt. |
 //! | higher, and below the next batch | the cluster has lost steps, or another queue has this name | Older operations count as possibly repeated. |
 //! | above the next batch | the same | The rows become dead letters. |
@@ -21,6 +22,9 @@ const SEQUENCE_BITS: u32 = 11;
 /// The causes of a receipt that the cluster does not know.
 pub(super) const FOREIGN_RECEIPT: &str = "another cluster or database uses the same queue name for this SQL database, \
     or the cluster has lost recent writes";
+
+const MISSING_RECEIPT: &str = "their batch was begun before, and its bucket has no receipt; \
+    unless this is its first batch, scatterhoard_batches was dropped or emptied";
 
 impl<S: TransactionalSink> BucketWorker<S> {
     /// Checks the receipt of a bucket without a batch, if that is due.
@@ -50,8 +54,26 @@ impl<S: TransactionalSink> BucketWorker<S> {
         Ok(())
     }
 
+    /// As [`Self::fence`], and reports a batch whose commit no receipt rules out. It is still written: dead letters would
+    /// also be made of all batches that have only waited for the table of receipts.
+    pub(super) async fn fence_for(&self, batch: &Batch) -> Result<BatchNumber, BucketError> {
+        if self.unwritten == Some(batch.number) {
+            return self.fence(batch.token).await;
+        }
+        // First, because the fence creates it.
+        let receipts = self.shared.sink.last_written_batches(std::slice::from_ref(&self.bucket));
+        let is_missing =
+            self.with_timeout(receipts).await??.is_some_and(|it| !it.contains_key(&self.bucket));
+        let written = self.fence(batch.token).await?;
+        if is_missing && written < batch.number {
+            let operations = batch.rows.iter().map(|row| row.operations_count).sum();
+            self.report_repetitions(batch.number, operations, MISSING_RECEIPT).await;
+        }
+        Ok(written)
+    }
+
     /// Fences older workers, and returns the number in the receipt: at least that of the last confirmed batch.
-    pub(super) async fn fence(&self, token: WorkerToken) -> Result<BatchNumber, BucketError> {
+    async fn fence(&self, token: WorkerToken) -> Result<BatchNumber, BucketError> {
         // Before the receipt is read: a batch is confirmed only after its commit.
         let confirmed = self.query_confirmed().await.unwrap_or(self.confirmed);
         let written = self.with_timeout(self.shared.sink.fence(&self.bucket, token)).await??;
@@ -62,7 +84,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
         self.shared.count_outdated_receipt();
         self.report(
             "the database has lost batches that it had committed: it was restored or emptied, or has failed over; \
-             or this queue has written to another database before",
+             or this queue has written to another database before; or only their receipts in scatterhoard_batches are gone",
         )
         .await;
         let empty = Batch { token, number: confirmed, rows: Arc::default() };
@@ -75,15 +97,20 @@ impl<S: TransactionalSink> BucketWorker<S> {
         let older = batch.rows.iter().filter(|row| row.since_ms <= written.0 >> SEQUENCE_BITS);
         let operations = older.map(|row| row.operations_count).sum();
         if operations > 0 && self.query_confirmed().await.is_some_and(|it| it < written) {
-            self.report_repetitions(written, operations).await;
+            self.report_repetitions(written, operations, FOREIGN_RECEIPT).await;
         }
     }
 
     /// `unknown`: the written batch that the cluster does not know. It is reported once.
-    pub(super) async fn report_repetitions(&self, unknown: BatchNumber, operations: u64) {
+    pub(super) async fn report_repetitions(
+        &self,
+        unknown: BatchNumber,
+        operations: u64,
+        cause: &str,
+    ) {
         if self.last_unknown.swap(unknown.0, Relaxed) != unknown.0 {
             self.shared.count_possibly_repeated(operations);
-            self.report(&format!("operations may be written twice: {FOREIGN_RECEIPT}")).await;
+            self.report(&format!("operations may be written twice: {cause}")).await;
         }
     }
 
