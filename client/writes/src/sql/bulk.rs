@@ -125,7 +125,7 @@ impl<D: Dialect> Session<'_, D> {
             )
         })?;
         let is_partial = self.execute(&delete).await? < rows.len() as u64;
-        if is_partial && table.has_row_security { Err(one_by_one()) } else { Ok(()) }
+        if is_partial && self.has_row_security(table).await? { Err(one_by_one()) } else { Ok(()) }
     }
 
     /// Returns the positions of the rows that exist, in the order of their keys. `lock`: the end of the statement.

@@ -85,8 +85,6 @@ pub(super) struct Table {
     pub(super) has_cascades: bool,
     /// True for a view of PostgreSQL, which may apply the policies of its tables.
     pub(super) is_view: bool,
-    /// True if policies apply to this user.
-    pub(super) has_row_security: bool,
     /// True if a trigger of PostgreSQL runs before each update of a row, and can cancel it.
     pub(super) can_skip_updates: bool,
     /// True if a trigger or rule can keep a row that is deleted.

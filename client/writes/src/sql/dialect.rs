@@ -135,6 +135,14 @@ pub(super) trait Dialect: Database {
         name: &str,
     ) -> impl Future<Output = Result<Table, StatementError>> + Send;
 
+    /// Returns true if policies of a table apply to this user.
+    fn has_row_security(
+        _connection: &mut Self::Connection,
+        _table: &Table,
+    ) -> impl Future<Output = Result<bool, sqlx::Error>> + Send {
+        std::future::ready(Ok(false))
+    }
+
     /// Renders a statement of the application with the types that its parameters need. `None`: those of the values.
     fn with_parameter_types(
         connection: &mut Self::Connection,

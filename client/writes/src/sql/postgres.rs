@@ -218,6 +218,14 @@ impl Dialect for Postgres {
         Ok(table)
     }
 
+    async fn has_row_security(
+        connection: &mut PgConnection,
+        table: &Table,
+    ) -> Result<bool, sqlx::Error> {
+        const SELECT: &str = "SELECT row_security_active($1::regclass)";
+        settings::fetch_one(connection, SELECT, &[&table.name]).await?.try_get(0)
+    }
+
     async fn with_parameter_types(
         connection: &mut PgConnection,
         sql: &str,

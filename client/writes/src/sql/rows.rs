@@ -85,11 +85,12 @@ impl<D: Dialect> Session<'_, D> {
     ) -> Result<(), StatementError> {
         let is_deletion = *change == Change::Delete;
         let can_skip = if is_deletion { table.can_skip_deletions } else { table.can_skip_updates };
-        let exists = (table.has_row_security || table.has_triggers)
+        let has_row_security = self.has_row_security(table).await?;
+        let exists = (has_row_security || table.has_triggers)
             && self.select(table, row, &[], "").await?.is_some();
         // With the lock, the policies for updates apply. No statement shows those for deletions.
         let is_refused = exists
-            && table.has_row_security
+            && has_row_security
             && (!can_skip
                 || (!is_deletion && self.select(table, row, &[], D::FOR_UPDATE).await?.is_none()));
         if is_refused {
@@ -98,9 +99,8 @@ impl<D: Dialect> Session<'_, D> {
             return Err(StatementError::Rejected(error));
         }
         self.counts.missing_rows += u64::from(!is_deletion);
-        self.counts.possibly_hidden_rows +=
-            u64::from(table.has_row_security && (is_deletion || !exists));
-        let cause = match (exists, table.has_row_security) {
+        self.counts.possibly_hidden_rows += u64::from(has_row_security && (is_deletion || !exists));
+        let cause = match (exists, has_row_security) {
             // SQLite does not count the changes of a view.
             (true, _) if !D::IS_REMOTE => return Ok(()),
             (true, _) => "a trigger, a rule or row-level security has skipped it",

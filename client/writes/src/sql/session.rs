@@ -1,6 +1,7 @@
 //! One transaction: executes and counts its statements.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use scatterhoard_pending::{Changes, Identifier, Row, Value};
@@ -39,6 +40,8 @@ pub(super) struct Session<'a, D: Dialect> {
     pub(super) origin: Origin,
     /// See [`Dialect::execute_repeated`].
     is_repeating: bool,
+    /// The results of [`Self::has_row_security`], by table.
+    row_security: HashMap<String, bool>,
     pub(super) counts: BatchCounts,
 }
 
@@ -57,6 +60,7 @@ impl<'a, D: Dialect> Session<'a, D> {
             catalog,
             origin: Origin::Caller,
             is_repeating: false,
+            row_security: HashMap::new(),
             counts: BatchCounts::default(),
         })
     }
@@ -78,6 +82,18 @@ impl<'a, D: Dialect> Session<'a, D> {
         let table = D::table(&mut self.transaction, self.catalog, name).await;
         let table = table.map_err(|error| error.at(format_args!("table {name}")))?;
         Ok(self.catalog.tables.insert(name, table))
+    }
+
+    /// Returns true if policies apply to this user. The catalog cannot know: a new policy hides rows without an error.
+    pub(super) async fn has_row_security(&mut self, table: &Table) -> Result<bool, StatementError> {
+        if let Some(&known) = self.row_security.get(&table.name) {
+            return Ok(known);
+        }
+        let is_active = D::has_row_security(self.connection(), table)
+            .await
+            .map_err(StatementError::new::<D>)?;
+        self.row_security.insert(table.name.clone(), is_active);
+        Ok(is_active)
     }
 
     /// Executes a statement for rows of the application, and returns the number of changed rows.

@@ -42,6 +42,25 @@ async fn rows_that_a_policy_hides_are_reported_or_wait() {
 }
 
 #[tokio::test]
+async fn a_new_policy_is_noticed_by_the_next_batch() {
+    let app = Application::postgres(
+        "CREATE TABLE posts (id bigint PRIMARY KEY); INSERT INTO posts SELECT generate_series(1, 3); \
+         CREATE ROLE worker; GRANT ALL ON ALL TABLES IN SCHEMA public TO worker; \
+         CREATE POLICY shown ON posts FOR SELECT USING (id = 2)",
+    )
+    .await;
+    let sink = app.connect("options[role]=worker").await;
+    app.writes.delete(row("posts", 1)).await.unwrap();
+    app.flush(&sink, "posts").await;
+    app.run("ALTER TABLE posts ENABLE ROW LEVEL SECURITY").await;
+    for id in [2, 3] {
+        app.writes.delete(row("posts", id)).await.unwrap();
+    }
+    assert_eq!(app.flush(&sink, "posts").await.rejected_rows, 1, "the visible one");
+    assert!(app.cluster.errors().contains("--row-security-off"));
+}
+
+#[tokio::test]
 async fn a_policy_or_a_view_swallows_no_part_of_a_put_or_deletion() {
     let log = Log::start();
     let app = Application::postgres(

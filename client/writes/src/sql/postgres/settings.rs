@@ -104,7 +104,7 @@ pub(super) async fn check_table(
     Ok(())
 }
 
-async fn fetch_one(
+pub(super) async fn fetch_one(
     connection: &mut PgConnection,
     sql: &str,
     texts: &[&str],

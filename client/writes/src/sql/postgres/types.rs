@@ -59,7 +59,7 @@ const COLUMNS: &str = "WITH RECURSIVE parts (id) AS (SELECT $1::regclass::oid \
     relkind NOT IN ('r', 'p') OR relhasrules OR EXISTS (SELECT FROM triggers WHERE tgtype & 1 = 1) AS has_triggers, \
     EXISTS (SELECT FROM triggers WHERE tgtype & 19 = 19) AS can_skip_updates, \
     relhasrules OR EXISTS (SELECT FROM triggers WHERE tgtype & 11 = 11) AS can_skip_deletions, \
-    row_security_active(attrelid) AS has_row_security, relkind = 'v' AS is_view, \
+    relkind = 'v' AS is_view, \
     EXISTS (SELECT FROM pg_constraint WHERE confrelid = $1::regclass \
     AND confdeltype IN ('c', 'n', 'd')) AS has_cascades \
     FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid JOIN pg_type ON pg_type.oid = atttypid \
@@ -80,7 +80,6 @@ pub(super) async fn table(
         table.has_triggers = row.try_get("has_triggers")?;
         table.has_cascades = row.try_get("has_cascades")?;
         table.is_view = row.try_get("is_view")?;
-        table.has_row_security = row.try_get("has_row_security")?;
         table.can_skip_updates = row.try_get("can_skip_updates")?;
         table.can_skip_deletions = row.try_get("can_skip_deletions")?;
         let column = ColumnType {
