@@ -1,6 +1,6 @@
 //! The connections to a database, and the failures of their transactions.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use sqlx::pool::{PoolConnection, PoolOptions};
@@ -27,6 +27,9 @@ pub(super) struct Database<D: Dialect> {
     pub(super) pool: Pool<D>,
     pub(super) catalog: Catalog,
     pub(super) batches: Batches,
+    /// The error of all calls, once the file was replaced. Rejected: opening the new file, which may be half copied, or lie
+    /// beside the write-ahead log of the old one. Either can corrupt it.
+    replaced: OnceLock<String>,
 }
 
 /// The reason for which a transaction was not committed, or may not be.
@@ -120,7 +123,7 @@ impl<D: Dialect> Drop for ConnectionGuard<D> {
 
 impl<D: Dialect> Database<D> {
     pub(super) fn new(pool: Pool<D>, catalog: Catalog) -> Self {
-        Self { pool, catalog, batches: Batches::default() }
+        Self { pool, catalog, batches: Batches::default(), replaced: OnceLock::new() }
     }
 
     pub(super) async fn with_options(&self, mut options: SqlOptions) -> Result<Arc<Self>, Reason> {
@@ -130,7 +133,16 @@ impl<D: Dialect> Database<D> {
     }
 
     pub(super) async fn connect(options: Options<D>) -> Result<Pool<D>, Reason> {
-        let pool = PoolOptions::new().acquire_timeout(ACQUIRE_TIMEOUT);
+        let shared = Arc::new(options.clone());
+        let pool = PoolOptions::<D>::new().acquire_timeout(ACQUIRE_TIMEOUT);
+        let pool = pool.after_connect(move |connection, _| {
+            let options = Arc::clone(&shared);
+            Box::pin(async move {
+                // Records its files: the first batch may come much later.
+                let _repeated_at_each_use = D::is_replaced(connection, &options).await;
+                Ok(())
+            })
+        });
         match pool.connect_with(options.clone()).await {
             Err(error @ sqlx::Error::PoolTimedOut) => {
                 Err(connection_error::<D>(error, &options).await.into())
@@ -140,13 +152,30 @@ impl<D: Dialect> Database<D> {
     }
 
     pub(super) async fn acquire(&self) -> Result<ConnectionGuard<D>, SinkError> {
+        if let Some(error) = self.replaced.get() {
+            return Err(SinkError::Unavailable(error.clone()));
+        }
         match self.pool.acquire().await {
-            Ok(connection) => Ok(ConnectionGuard { connection, is_usable: false }),
+            Ok(mut connection) => {
+                self.check_file(&mut connection).await?;
+                Ok(ConnectionGuard { connection, is_usable: false })
+            }
             Err(error) => {
                 let options = self.pool.connect_options();
                 Err(SinkError::Unavailable(connection_error::<D>(error, &options).await))
             }
         }
+    }
+
+    async fn check_file(&self, connection: &mut D::Connection) -> Result<(), StatementError> {
+        let options = self.pool.connect_options();
+        if D::is_replaced(connection, &options).await.map_err(StatementError::unavailable)? {
+            let _not_the_first = self.replaced.set(format!(
+                "{} or its -wal file was replaced, moved or deleted while it was open; restart this program",
+                D::address(&options)
+            ));
+        }
+        self.replaced.get().map_or(Ok(()), |error| Err(StatementError::Unavailable(error.clone())))
     }
 
     pub(super) async fn begin<'a>(
@@ -164,7 +193,11 @@ impl<D: Dialect> Database<D> {
     ) -> Result<Session<'a, D>, StatementError> {
         let is_off = self.catalog.options.is_row_security_off;
         let security = if is_off { "; SET LOCAL row_security = off" } else { "" };
-        Session::begin(connection, &self.catalog, &[D::BEGIN, security, settings].concat()).await
+        let begin = [D::BEGIN, security, settings].concat();
+        let mut session = Session::<D>::begin(connection, &self.catalog, &begin).await?;
+        // Again: it may have waited for the lock of the process that has replaced the file.
+        self.check_file(session.connection()).await?;
+        Ok(session)
     }
 
     pub(super) async fn begin_read<'a>(

@@ -50,6 +50,14 @@ pub(super) trait Dialect: Database {
     /// The location of the database, for errors. Without a password.
     fn address(options: &Options<Self>) -> String;
 
+    /// Returns true if a new connection would not open the files of this one. The first call records some of them.
+    fn is_replaced(
+        _connection: &mut Self::Connection,
+        _options: &Options<Self>,
+    ) -> impl Future<Output = Result<bool, sqlx::Error>> + Send {
+        std::future::ready(Ok(false))
+    }
+
     /// Returns the variant for an error.
     fn classify(error: &dyn DatabaseError) -> fn(String) -> StatementError;
 

@@ -17,6 +17,10 @@ use super::statement_error::StatementError;
 use super::values::{bytes, parse_time, timestamp_text, with_sqlite_time};
 use crate::{Reason, SqlOptions};
 
+// Windows does not let an open database be moved or deleted.
+#[cfg(unix)]
+mod files;
+
 /// Statements with more values are not cached: they are large, and their number of rows differs each time.
 const CACHED_VALUES_MAX: usize = 100;
 
@@ -33,6 +37,14 @@ impl Dialect for Sqlite {
 
     fn address(options: &SqliteConnectOptions) -> String {
         options.get_filename().display().to_string()
+    }
+
+    #[cfg(unix)]
+    async fn is_replaced(
+        connection: &mut SqliteConnection,
+        options: &SqliteConnectOptions,
+    ) -> Result<bool, sqlx::Error> {
+        files::are_replaced(connection, options.get_filename()).await
     }
 
     fn classify(error: &dyn DatabaseError) -> fn(String) -> StatementError {

@@ -19,6 +19,7 @@ mod round_trips;
 mod schemas;
 mod source;
 mod sql;
+mod sqlite_files;
 mod stores;
 mod twin;
 mod version_2;
