@@ -39,6 +39,33 @@ fn tls_is_used_if_it_is_required_or_offered() {
 }
 
 #[test]
+fn the_error_for_a_certificate_that_only_psql_accepts_has_a_command_that_repairs_it() {
+    const REQUEST: &str = "openssl req -new -key server.key -subj /CN=localhost";
+    let mut server = Postgres::start_with_tls();
+    let data = server.url().split_once("host=").expect("its directory").1.to_owned();
+    let url = server.tls_url().replace("127.0.0.1", "localhost");
+    let url = format!("{url}?sslmode=verify-full&sslrootcert={data}/server.crt");
+    let mut replay_with = |command: &str| {
+        let script = format!("{command} && cp new.crt server.crt");
+        let output = Command::new("sh").args(["-c", &script]).current_dir(&data).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        server.kill();
+        server.start_again();
+        replay(&url)
+    };
+    let mut error = String::new();
+    for kind in [
+        "-x509",
+        "-x509 -addext basicConstraints=CA:FALSE",
+        "| openssl x509 -req -signkey server.key",
+    ] {
+        error = replay_with(&format!("{REQUEST} {kind} -out new.crt")).expect_err(kind);
+        assert!(error.contains("`openssl"), "{error}");
+    }
+    replay_with(&error.split('`').nth(1).unwrap().replace("HOST", "localhost")).expect("repaired");
+}
+
+#[test]
 fn a_closed_port_is_named_in_the_error() {
     let ports = PortBlock::reserve();
     let address = ports.ports(0).listen().to_string();

@@ -21,6 +21,16 @@ const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for one more attempt to connect, which shows why the pool has none.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// Parts of the errors of rustls for certificates that libpq accepts: that of a CA, one of version 1, and one with the host
+/// only in its common name. sqlx takes no other verifier, and does not export the type of these errors.
+const CERTIFICATE_ERRORS: [&str; 3] =
+    ["CaUsedAsEndEntity", "UnsupportedCertVersion", "not valid for any names"];
+
+const CERTIFICATE_REMEDY: &str = "the server's certificate must have version 3, CA:FALSE, and for verify-full a \
+    subjectAltName. Replace a self-signed one, in the server and in the sslrootcert of all clients, by that of \
+    `openssl req -x509 -days 3650 -key server.key -out new.crt -subj /CN=HOST -addext subjectAltName=DNS:HOST \
+    -addext basicConstraints=CA:FALSE`";
+
 /// A pool of connections to one database.
 #[derive(Debug)]
 pub(super) struct Database<D: Dialect> {
@@ -144,7 +154,10 @@ impl<D: Dialect> Database<D> {
             })
         });
         match pool.connect_with(options.clone()).await {
-            Err(error @ sqlx::Error::PoolTimedOut) => {
+            Err(error)
+                if matches!(error, sqlx::Error::PoolTimedOut)
+                    || needs_other_certificate(&error) =>
+            {
                 Err(connection_error::<D>(error, &options).await.into())
             }
             result => Ok(result?),
@@ -218,7 +231,13 @@ async fn connection_error<D: Dialect>(error: sqlx::Error, options: &Options<D>) 
                 Err(_) => "the server does not answer".to_owned(),
             }
         }
+        error if needs_other_certificate(&error) => format!("{error}; {CERTIFICATE_REMEDY}"),
         error => message(&error),
     };
     format!("{}: {reason}", D::address(options))
+}
+
+fn needs_other_certificate(error: &sqlx::Error) -> bool {
+    let text = error.to_string();
+    CERTIFICATE_ERRORS.iter().any(|part| text.contains(part))
 }
