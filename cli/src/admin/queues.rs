@@ -1,5 +1,6 @@
 //! `hoard queues`: queues of pending writes to databases, and the rows that a database rejected.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::process::ExitCode;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -182,6 +183,22 @@ fn dead_letter_row(Found { database, name, letter }: &Found, now_ms: u64) -> [St
     ]
 }
 
+/// Queues of one name in different databases usually belong to different applications.
+fn check_unambiguous(args: &SelectionArgs, found: &[Found]) -> anyhow::Result<()> {
+    let is_ambiguous = |name| found.iter().filter(|it| it.name == name).count() > 1;
+    ensure!(
+        !args.ids.iter().copied().any(is_ambiguous),
+        "an id exists in several databases: add --database"
+    );
+    let databases: BTreeSet<_> = found.iter().map(|it| it.database.to_string()).collect();
+    ensure!(
+        databases.len() <= 1 || args.all_databases || !args.ids.is_empty(),
+        "nothing was changed, because this queue has dead letters in the databases {}: add --database DB, or --all-databases",
+        Vec::from_iter(databases).join(", ")
+    );
+    Ok(())
+}
+
 /// Retries or drops dead letters.
 fn change(
     args: &SelectionArgs,
@@ -191,11 +208,7 @@ fn change(
 ) -> anyhow::Result<()> {
     let mut databases = Databases::open(&args.queue.admin)?;
     let found = find_dead_letters(&mut databases, &args.queue)?;
-    let is_ambiguous = |name| found.iter().filter(|it| it.name == name).count() > 1;
-    ensure!(
-        !args.ids.iter().copied().any(is_ambiguous),
-        "an id exists in several databases: add --database"
-    );
+    check_unambiguous(args, &found)?;
     let is_named = |it: &&Found| args.ids.is_empty() || args.ids.contains(&it.name);
     // Where one letter is not allowed, further ones may arrive.
     let takes_all = args.ids.is_empty() && found.iter().all(|it| is_allowed(&it.letter));

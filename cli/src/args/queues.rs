@@ -37,7 +37,7 @@ pub(crate) struct QueueArgs {
     #[arg(value_name = "QUEUE")]
     pub(crate) queue: String,
 
-    /// Only the queue in this database of the cluster, as shown by `hoard queues dead-letters` [default: all]
+    /// Only the queue in this database of the cluster, as shown by `hoard queues dead-letters` [default: any]
     #[arg(long, value_name = "DB")]
     pub(crate) database: Option<DatabaseName>,
 
@@ -53,6 +53,10 @@ pub(crate) struct SelectionArgs {
     /// Ids of the rows, as shown by `hoard queues dead-letters` [default: all]
     #[arg(value_name = "ID", help_heading = None)]
     pub(crate) ids: Vec<DeadLetterName>,
+
+    /// The queues of this name in all databases. If several have dead letters, this, --database or ids are required
+    #[arg(long, conflicts_with_all = ["database", "ids"], help_heading = None)]
+    pub(crate) all_databases: bool,
 }
 
 #[derive(Args)]

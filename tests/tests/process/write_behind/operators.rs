@@ -16,6 +16,14 @@ async fn flush(writes: &Writes, sink: &SqlSink) {
     worker.flush_and_shutdown(Instant::now() + TIMEOUT).await.expect("flushed");
 }
 
+fn assert_several_databases_are_refused(cluster: &Cluster) {
+    let http = cluster.ports(0).http().to_string();
+    for command in ["drop", "retry"] {
+        let output = tool::run(hoard_path(), ["queues", command, "default", "--http", &http]);
+        assert!(output.status == Some(1) && output.stderr.contains("0, 1, sharded"), "{output:?}");
+    }
+}
+
 #[test]
 fn dead_letters_of_every_database_are_shown_and_retried() {
     let (cluster, postgres, runtime) =
@@ -41,6 +49,7 @@ fn dead_letters_of_every_database_are_shown_and_retried() {
         (0..9).for_each(|id| add(writes, "views", id));
         runtime.block_on(flush(writes, &sink));
     }
+    assert_several_databases_are_refused(&cluster);
     let letters = hoard_queues(&cluster, &["dead-letters", "default"]);
     assert_eq!(
         [" 0\n", " 1\n", " sharded\n"].map(|it| letters.matches(it).count()),
@@ -62,7 +71,7 @@ fn dead_letters_of_every_database_are_shown_and_retried() {
         hoard_queues(&cluster, &["retry", "default", "--database", "1"]),
         "9 pending again\n"
     );
-    let retried = hoard_queues(&cluster, &["retry", "default"]);
+    let retried = hoard_queues(&cluster, &["retry", "default", "--all-databases"]);
     assert!(retried.starts_with("18 pending again\n1 remain: the database may have"), "{retried}");
     assert_eq!(
         hoard_queues(&cluster, &["retry", "default", "--possibly-written"]),
