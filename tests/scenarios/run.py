@@ -1,4 +1,4 @@
-"""Runs the scenarios of this folder with the cache of each library, against a real cluster. See README.md."""
+"""Runs the scenarios of this folder with the cache of each library, against real nodes. See README.md."""
 
 import argparse
 import asyncio
@@ -17,7 +17,7 @@ from servers import PATIENCE, PORT, Node, until
 from steps import Run, process_names
 
 # Most runs wait most of the time.
-CONCURRENT_RUNS = 12
+CONCURRENT_RUNS = 16
 
 
 @dataclass
@@ -102,7 +102,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("words", nargs="*", help="run only the scenarios with one of these in their title or file name")
     parser.add_argument("--languages", type=parse_languages, default=",".join(COMMANDS), help="default: %(default)s")
-    parser.add_argument("--nodes", type=int, choices=[1, 3], default=3, help="default: %(default)s")
+    parser.add_argument("--nodes", type=int, choices=[1, 3], default=1, help="default: %(default)s")
     parser.add_argument("--patience", type=float, default=PATIENCE, help="seconds for a step; default: %(default)s")
     parser.add_argument("--logs", type=Path, help="an existing folder that keeps the warnings of the libraries")
     options = parser.parse_args()
