@@ -56,6 +56,7 @@ pub(crate) enum Command {
 
 const OUTBOX_EXAMPLE: &str = r#"Example of a FILE:
   name = "cache"
+  reset_after = ["columns", "failover", "recovery"]
   [tables.posts]
   keys = ["post:${id}"]
   tags = ["feed"]
@@ -73,6 +74,9 @@ pub(crate) enum OutboxCommand {
         /// Change nothing, and print the SQL for a migration. Without --database: for PostgreSQL, and unchecked
         #[arg(long)]
         print: bool,
+        /// PostgreSQL: give an outbox of release 0.1.4 the current form. This resets the values of all its tables
+        #[arg(long)]
+        upgrade: bool,
     },
     /// Runs the relay until it gets SIGTERM or SIGINT. Several can run at the same time
     #[command(mut_arg("nodes", |nodes| nodes.required(true)))]
@@ -83,7 +87,7 @@ pub(crate) enum OutboxCommand {
         #[arg(long, value_name = "ADDRESS", env = "HOARD_WRITER_HTTP", value_parser = listen_address)]
         http: Option<SocketAddr>,
     },
-    /// Fails if a trigger is missing, disabled or outdated, or an entry is older than a minute
+    /// Fails if a trigger is missing, disabled or outdated, or entries are skipped, hidden or older than a minute
     Status(OutboxArgs),
     /// Invalidates the prefixes and tags of each `reset`, as needed after a restored backup
     ///
@@ -92,12 +96,16 @@ pub(crate) enum OutboxCommand {
     /// Drops the triggers, waits until a relay has emptied the outbox, and drops the outbox
     ///
     /// With --nodes, it empties the outbox itself.
+    #[command(mut_arg("database", |url| url.required(false).required_unless_present("print")))]
     Uninstall {
         #[command(flatten)]
         outbox: OutboxArgs,
         /// Do not wait. The values of the remaining entries stay stale
         #[arg(long)]
         force: bool,
+        /// Change nothing, and print the SQL for a migration, which acts like --force. Without --database: for PostgreSQL
+        #[arg(long)]
+        print: bool,
     },
 }
 
@@ -205,7 +213,7 @@ pub(crate) struct ClusterArgs {
     /// User of the cluster. A worker needs the rules +cluster|slots +select +hoard.pending ~QUEUE:*
     ///
     /// With +hoard.pending.read, it detects more batches that the database or the cluster has lost. The relay of an
-    /// outbox needs +cluster|slots +select +del +hoard.invalidate ~*
+    /// outbox needs +cluster|slots +select +del +hoard.invalidate ~*, and for reset_after also +hoard.probe +get +set
     #[arg(long, value_name = "NAME", env = "HOARD_WRITER_USER")]
     pub(crate) user: Option<String>,
     /// Password of that user, or of the cluster

@@ -1,4 +1,5 @@
-//! The port for metrics and health. It has no authentication, so it shows only numbers and the names of queues and outboxes.
+//! The port for metrics and health. It has no authentication, so it shows only numbers, templates, and the names of
+//! queues and outboxes.
 #![expect(clippy::disallowed_types, reason = "this program does not run in a simulation")]
 
 use std::convert::Infallible;

@@ -48,7 +48,11 @@ struct AllowFile {
 async fn main() -> ExitCode {
     let cli = Cli::parse();
     // Without notices of the database.
-    let levels = Targets::new().with_default(Level::INFO).with_target("sqlx", Level::WARN);
+    let mut levels = Targets::new().with_default(Level::INFO).with_target("sqlx", Level::WARN);
+    if matches!(cli.command, Some(Command::Outbox(_))) {
+        // An installation that waits for a lock would be logged as a slow statement, with all its text.
+        levels = levels.with_target("sqlx::query", Level::ERROR);
+    }
     let is_terminal = std::io::stderr().is_terminal();
     // A separate thread writes the log, so that a full pipe does not stop the worker.
     let (writer, log) = tracing_appender::non_blocking(std::io::stderr());

@@ -8,13 +8,16 @@ mod backlog;
 mod database;
 mod dialect;
 mod entries;
+mod examples;
 mod file;
+mod generations;
 mod health;
 mod invalidation;
 mod postgres;
 mod relay;
 mod schema;
 mod sqlite;
+mod stamp;
 mod template;
 
 use std::io::{self, Write as _};
@@ -25,10 +28,11 @@ use futures_util::future::OptionFuture;
 use tokio::time::{Instant, sleep};
 
 use self::database::Database;
-use self::dialect::{Dialect, Names};
+use self::dialect::{Dialect, Names, join};
 pub(crate) use self::file::File;
 pub(crate) use self::health::Health;
 use self::health::LAG_MAX;
+use self::postgres::install::OldForm;
 pub(crate) use self::relay::Relay;
 use crate::args::{OutboxArgs, OutboxCommand};
 use crate::{connect_cluster, http, serve, stop_signal};
@@ -38,8 +42,10 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn execute(command: OutboxCommand) -> Result<()> {
     match command {
-        OutboxCommand::Install { outbox, print: false } => install(outbox).await,
-        OutboxCommand::Install { outbox, print: true } => print(outbox).await,
+        OutboxCommand::Install { outbox, print, upgrade } => {
+            let old = if upgrade { OldForm::Upgrade } else { OldForm::Keep };
+            if print { print_install(outbox, old).await } else { install(outbox, old).await }
+        }
         OutboxCommand::Run { outbox, http } => {
             let file = File::read(&outbox.file)?;
             let server = OptionFuture::from(http.map(http::Server::bind)).await.transpose()?;
@@ -49,7 +55,8 @@ pub(crate) async fn execute(command: OutboxCommand) -> Result<()> {
         }
         OutboxCommand::Status(outbox) => status(outbox).await,
         OutboxCommand::Reset(outbox) => reset(outbox).await,
-        OutboxCommand::Uninstall { outbox, force } => {
+        OutboxCommand::Uninstall { outbox, print: true, .. } => print_uninstall(outbox).await,
+        OutboxCommand::Uninstall { outbox, force, print: false } => {
             let (file, database) = open(&outbox).await?;
             let name = file.name.clone();
             database.drop_triggers().await?;
@@ -75,43 +82,110 @@ fn output(text: &str) -> Result<()> {
     Ok(writeln!(io::stdout(), "{text}")?)
 }
 
-async fn install(args: OutboxArgs) -> Result<()> {
-    let (file, database) = open(&args).await?;
-    let tables = database.tables(&file).await?;
-    let examples = database.examples(&tables).await;
-    let script = match database.names.dialect {
-        Dialect::Postgres => postgres::install(&database.names, &file, &tables),
-        Dialect::Sqlite => sqlite::repair(&database, &file, &tables).await?,
-    };
-    database.execute(&script).await.context("cannot install the outbox")?;
-    output(&format!("{examples}outbox {} is installed in {}", file.name, database.names.entries))
+/// Lines with names and values from the database, which must not control a terminal.
+fn printable(lines: &[String]) -> String {
+    join(lines.iter().map(|it| it.replace(char::is_control, "\u{fffd}")), "\n")
 }
 
-async fn print(args: OutboxArgs) -> Result<()> {
-    if args.database.database.is_none() {
-        let file = File::read(&args.file)?;
-        let schema = args.database.schema.as_deref().unwrap_or("public");
-        let tables: Vec<_> =
-            file.rules.iter().map(|rule| postgres::unchecked_table(rule, schema)).collect();
-        eprintln!(
-            "without --database, this is for PostgreSQL and the schema {schema}, and no table was checked"
-        );
-        let names = Names::new(Dialect::Postgres, schema, &file.name);
-        return output(&postgres::install(&names, &file, &tables));
+fn warn(warnings: &[String]) {
+    for line in printable(warnings).lines() {
+        eprintln!("warning: {line}");
     }
+}
+
+fn upgrade_resets(file: &File) -> impl Iterator<Item = String> {
+    file.rules.iter().map(|rule| {
+        let names = rule.reset.iter().map(|it| format!("{} {}", it.kind.name(), it.text));
+        format!("the upgrade resets table {}: {}", rule.name, join(names, ", "))
+    })
+}
+
+async fn install(args: OutboxArgs, old: OldForm) -> Result<()> {
     let (file, database) = open(&args).await?;
     let tables = database.tables(&file).await?;
-    eprint!("{}", database.examples(&tables).await);
-    output(&match database.names.dialect {
-        Dialect::Postgres => postgres::install(&database.names, &file, &tables),
+    let mut lines = database.examples(&tables).await;
+    if old == OldForm::Upgrade && database.has_old_form().await? {
+        lines.extend(upgrade_resets(&file));
+    }
+    output(&printable(&lines))?;
+    let scripts = match database.names.dialect {
+        Dialect::Postgres => {
+            postgres::install::transactions(&database, &file, &tables, old).await?
+        }
+        Dialect::Sqlite => vec![sqlite::repair(&database, &file, &tables).await?],
+    };
+    let result = database.migrate(&scripts).await;
+    warn(&database.warnings().await.unwrap_or_default());
+    database.explain(result).await.context("cannot install the outbox")?;
+    let found = database.inspect(&file).await?;
+    warn(&found.warnings);
+    let problems = [found.access, found.problems].concat();
+    ensure!(problems.is_empty(), "the outbox does not work: {}", printable(&problems));
+    let mut lines = database.notes().await?;
+    lines.push(format!("outbox {} is installed in {}", file.name, database.names.entries));
+    output(&printable(&lines))
+}
+
+/// The names for printed SQL without a database.
+fn unchecked_names(args: &OutboxArgs, file: &File) -> Names {
+    let schema = args.database.schema.as_deref().unwrap_or("public");
+    eprintln!(
+        "without --database, this is for PostgreSQL and the schema {schema}, and no table was checked"
+    );
+    Names::new(Dialect::Postgres, schema, &file.name)
+}
+
+fn output_script(script: &str) -> Result<()> {
+    if script.contains(['\\', '`']) || script.contains(r#"""""#) {
+        eprintln!(
+            "warning: a name has a backslash or quotes, so load this SQL from a file instead of pasting it"
+        );
+    }
+    output(script)
+}
+
+async fn print_install(args: OutboxArgs, old: OldForm) -> Result<()> {
+    let file = File::read(&args.file)?;
+    let for_postgres = |names: &Names, tables: &[_]| {
+        if old == OldForm::Upgrade {
+            warn(&upgrade_resets(&file).collect::<Vec<_>>());
+        }
+        postgres::install::printed(names, &file, tables, old)
+    };
+    if args.database.database.is_none() {
+        let names = unchecked_names(&args, &file);
+        let tables: Vec<_> =
+            file.rules.iter().map(|rule| postgres::unchecked_table(rule, &names.schema)).collect();
+        return output_script(&for_postgres(&names, &tables));
+    }
+    let database = Database::connect(&args.database, &file.name).await?;
+    let tables = database.tables(&file).await?;
+    eprintln!(
+        "{}",
+        printable(&[database.examples(&tables).await, database.notes().await?].concat())
+    );
+    output_script(&match database.names.dialect {
+        Dialect::Postgres => for_postgres(&database.names, &tables),
         Dialect::Sqlite => sqlite::install(&database, &file, &tables).await?,
     })
+}
+
+async fn print_uninstall(args: OutboxArgs) -> Result<()> {
+    eprintln!("this discards the remaining entries; afterwards, run `outbox reset` with --nodes");
+    if args.database.database.is_none() {
+        let names = unchecked_names(&args, &File::read(&args.file)?);
+        return output_script(&postgres::install::uninstall(&names));
+    }
+    let (file, database) = open(&args).await?;
+    output_script(&database.uninstall_script(&file.rules).await?)
 }
 
 async fn status(args: OutboxArgs) -> Result<()> {
     let (file, database) = open(&args).await?;
     database.ensure_installed().await?;
-    let mut problems = database.inspect(&file).await?.problems;
+    let found = database.inspect(&file).await?;
+    warn(&[found.warnings, database.warnings().await?].concat());
+    let mut problems = [found.access, found.problems].concat();
     let lag = database.lag().await?;
     let count = database.entries_count().await?;
     output(&format!("outbox {}: {count} entries, lag {:.1} s", file.name, lag.as_secs_f64()))?;
@@ -120,7 +194,7 @@ async fn status(args: OutboxArgs) -> Result<()> {
             "an entry is older than a minute: no relay runs, or its log has an error".to_owned(),
         );
     }
-    ensure!(problems.is_empty(), problems.join("\n"));
+    ensure!(problems.is_empty(), printable(&problems));
     if !args.cluster.nodes.is_empty() {
         connect_cluster(args.cluster).await?;
     }
@@ -137,31 +211,31 @@ async fn reset(args: OutboxArgs) -> Result<()> {
         ensure!(is_installed, "the file is not the installed one; install it, or add --nodes");
         let appends = file.rules.iter().map(|rule| database.names.append_reset(rule, "1 = 1"));
         database.execute(&appends.collect::<String>()).await?;
-        wait_for_relay(&database)
+        wait_for_relay(&database, file.repeat_after)
             .await
             .context("the reset stays in the outbox; start a relay, or add --nodes")?;
     } else {
         let cluster = connect_cluster(args.cluster).await?;
-        for rule in &file.rules {
-            invalidation::reset(&cluster, rule).await?;
-        }
+        invalidation::reset(&cluster, &file, file.rules.iter()).await?;
     }
     output(&format!("outbox {}: the values of all tables are invalidated", file.name))
 }
 
 async fn drain(file: File, database: &Database, args: OutboxArgs) -> Result<()> {
+    let delay = file.repeat_after;
     if args.cluster.nodes.is_empty() {
-        return wait_for_relay(database).await;
+        return wait_for_relay(database, delay).await;
     }
     let relay = Relay::connect(file, &args.database, connect_cluster(args.cluster).await?).await?;
     tokio::select! {
         never = Box::pin(relay.forward()) => match never {},
-        result = wait_for_relay(database) => result,
+        result = wait_for_relay(database, delay) => result,
     }
 }
 
 /// Waits until the entries that exist now are gone.
-async fn wait_for_relay(database: &Database) -> Result<()> {
+async fn wait_for_relay(database: &Database, delay: Option<Duration>) -> Result<()> {
+    let patience = PROGRESS_TIMEOUT + delay.unwrap_or_default();
     let Some(mut ids) = database.ids().await? else { return Ok(()) };
     eprintln!("waiting for the relay");
     let mut progressed_at = Instant::now();
@@ -170,7 +244,7 @@ async fn wait_for_relay(database: &Database) -> Result<()> {
             ids = *left.start()..=*ids.end();
             progressed_at = Instant::now();
         }
-        ensure!(progressed_at.elapsed() < PROGRESS_TIMEOUT, "no progress for {PROGRESS_TIMEOUT:?}");
+        ensure!(progressed_at.elapsed() < patience, "no progress for {patience:?}");
         sleep(relay::POLL_INTERVAL).await;
     }
     Ok(())

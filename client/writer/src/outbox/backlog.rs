@@ -21,16 +21,20 @@ const ENTRIES_COUNT_MAX: i64 = 400_000;
 const PAGE_ENTRIES_MAX: i64 = 10_000;
 
 /// Memory for the ids of one reset. A page without gaps needs only its first and last id.
-const IDS_BYTES_MAX: usize = 2 << 20;
+const IDS_BYTES_MAX: usize = 4 << 20;
 
 impl Database {
-    /// If the backlog exceeds a limit, returns the rule with the largest share of it.
-    pub(super) async fn overflowing_rule<'a>(&self, file: &'a File) -> Result<Option<&'a Rule>> {
+    /// If the backlog exceeds a limit, returns the rule with the largest share of it. `skipped`: a condition.
+    pub(super) async fn overflowing_rule<'a>(
+        &self,
+        file: &'a File,
+        skipped: &str,
+    ) -> Result<Option<&'a Rule>> {
         let templates = file.templates();
         let tags = templates.values().filter(|(_, it)| it.kind == Kind::Tag && !it.is_constant());
         let sql = format!(
             "SELECT template, count(*), count(DISTINCT tag) FROM (SELECT template, CASE WHEN {} THEN name END AS tag \
-             FROM {} WHERE {} ORDER BY id LIMIT {ENTRIES_COUNT_MAX} + 1) AS entries GROUP BY template",
+             FROM {} WHERE {} AND NOT ({skipped}) ORDER BY id LIMIT {ENTRIES_COUNT_MAX} + 1) AS entries GROUP BY template",
             of_templates(tags.map(|(_, it)| it.id)),
             self.names.entries,
             of_templates(templates.keys().copied())
@@ -58,20 +62,21 @@ impl Database {
     pub(super) async fn backlog(&self, rule: &Rule) -> Result<Vec<Seen>> {
         let entries = &self.names.entries;
         let of_rule = of_templates(rule.all_templates().map(|it| it.id));
-        let created_ms = self.names.dialect.millis("max(created)");
+        let created_us = self.names.dialect.micros("created");
         let mut pages = Vec::new();
         let mut bytes = 0;
         let mut next = i64::MIN + 1;
         while bytes < IDS_BYTES_MAX {
             let sql = format!(
-                "SELECT min(id), max(id), count(*), {created_ms} \
+                "SELECT min(id), max(id), count(*), count(DISTINCT id), max({created_us}) \
                  FROM (SELECT id, created FROM {entries} WHERE id >= {next} ORDER BY id LIMIT {PAGE_ENTRIES_MAX}) AS page"
             );
             let page = self.fetch_one(&sql).await?;
-            let [first, last, count, created_ms_max] = [0, 1, 2, 3].map(|at| page.integer(at));
+            let [first, last, count, ids_count, newest_us] =
+                [0, 1, 2, 3, 4].map(|at| page.integer(at));
             let mut condition = format!("id BETWEEN {first} AND {last} AND {of_rule}");
             // A gap may be the entry of an open transaction.
-            if last.abs_diff(first) >= count.unsigned_abs() {
+            if last.abs_diff(first) >= ids_count.unsigned_abs() {
                 let ids = self
                     .fetch(&format!(
                         "SELECT id FROM {entries} WHERE {condition} LIMIT {PAGE_ENTRIES_MAX}"
@@ -82,8 +87,12 @@ impl Database {
                     false => format!("id IN ({})", join(ids.iter().map(|it| it.integer(0)), ",")),
                 };
             }
-            bytes += condition.len();
-            pages.push(Seen { condition, created_ms_max });
+            bytes += 2 * condition.len();
+            // Other entries may get the same ids: newer ones in a restored database, and older ones from a publisher.
+            condition += &format!(" AND {created_us} <= {newest_us}");
+            let counting = format!("SELECT count(*) FROM {entries} WHERE {condition}");
+            let seen_count = self.fetch_one(&counting).await?.integer(0);
+            pages.push(Seen(format!("{condition} AND ({counting}) <= {seen_count}")));
             if count < PAGE_ENTRIES_MAX {
                 break;
             }

@@ -13,6 +13,9 @@ use crate::args::DatabaseArgs;
 /// Longer than a wait for a lock, whose error says more. The next call uses another connection.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// A step of an installation tries for this time to get its locks.
+pub(super) const LOCKS_PATIENCE: Duration = Duration::from_secs(30);
+
 pub(super) struct Database {
     sql: PlainSql,
     pub(super) names: Names,
@@ -27,7 +30,7 @@ pub(super) struct Record(Vec<Value>);
 impl Database {
     pub(super) async fn connect(args: &DatabaseArgs, name: &str) -> Result<Self> {
         let url = args.database.as_ref().expect("a required argument");
-        let sql = limited(PlainSql::connect(url, args.options()))
+        let sql = limited(CALL_TIMEOUT, PlainSql::connect(url, args.options()))
             .await
             .context("cannot connect to the database")?;
         let dialect = if url.starts_with("sqlite:") { Dialect::Sqlite } else { Dialect::Postgres };
@@ -40,7 +43,7 @@ impl Database {
     }
 
     pub(super) async fn fetch(&self, sql: &str) -> Result<Vec<Record>> {
-        Ok(limited(self.sql.fetch(sql)).await?.into_iter().map(Record).collect())
+        Ok(limited(CALL_TIMEOUT, self.sql.fetch(sql)).await?.into_iter().map(Record).collect())
     }
 
     /// Returns the only row, or one of NULLs.
@@ -48,18 +51,33 @@ impl Database {
         Ok(self.fetch(sql).await?.pop().unwrap_or_default())
     }
 
+    /// Returns the first column.
+    pub(super) async fn texts(&self, sql: &str) -> Result<Vec<String>> {
+        Ok(self.fetch(sql).await?.iter().map(|row| row.text(0).to_owned()).collect())
+    }
+
     pub(super) async fn execute(&self, sql: &str) -> Result<()> {
-        limited(self.sql.execute(sql)).await
+        limited(CALL_TIMEOUT, self.sql.execute(sql)).await
+    }
+
+    /// Executes scripts that may wait for locks, each in its own transaction.
+    pub(super) async fn migrate(&self, scripts: &[String]) -> Result<()> {
+        for script in scripts {
+            limited(LOCKS_PATIENCE + CALL_TIMEOUT, self.sql.execute(script)).await?;
+        }
+        Ok(())
     }
 }
 
 /// The call is boxed, because the futures of the driver are large.
-fn limited<T>(call: impl Future<Output = Result<T, Reason>>) -> impl Future<Output = Result<T>> {
-    let call = Box::pin(timeout(CALL_TIMEOUT, call));
-    async {
-        let result = call
-            .await
-            .map_err(|_| anyhow!("the database has not answered for {CALL_TIMEOUT:?}"))?;
+fn limited<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<T, Reason>>,
+) -> impl Future<Output = Result<T>> {
+    let call = Box::pin(timeout(limit, call));
+    async move {
+        let result =
+            call.await.map_err(|_| anyhow!("the database has not answered for {limit:?}"))?;
         result.map_err(|error| anyhow!(error))
     }
 }

@@ -3,7 +3,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::file::{File, Rule};
-use super::template::{Column, Template};
+use super::template::{Column, Format, Template};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
@@ -28,30 +28,31 @@ impl Dialect {
             let is_parameter = it == ':'
                 && !(previous.is_alphanumeric() || previous == ':')
                 && text[at + 1..].starts_with(|next: char| next.is_alphanumeric() || next == '_');
-            if is_parameter || it.is_ascii_control() || r"'\$%?;".contains(it) {
-                inner += &match self {
-                    Self::Postgres => format!(r"\{:03o}", u32::from(it)),
-                    Self::Sqlite => format!("' || char({}) || '", u32::from(it)),
-                };
+            // SQLite's triggers are compared as text, so their spelling must never change.
+            let ends_string = self == Self::Postgres
+                && matches!((previous, it), ('"', '"') | ('#', '{') | (_, '`'));
+            if is_parameter || ends_string || it.is_ascii_control() || r"'\$%?;".contains(it) {
+                inner += &format!("' || {} || '", self.character(it));
             } else {
                 inner.push(it);
             }
             previous = it;
         }
+        let terms = format!("'{inner}'").replace(" || ''", "").replace("'' || ", "");
+        if self == Self::Postgres && inner != text { format!("({terms})") } else { terms }
+    }
+
+    fn character(self, it: char) -> String {
         match self {
-            Self::Postgres if inner != text => format!("E'{inner}'"),
-            Self::Postgres => format!("'{inner}'"),
-            Self::Sqlite => format!("'{inner}'").replace(" || ''", "").replace("'' || ", ""),
+            Self::Postgres => format!("chr({})", u32::from(it)),
+            Self::Sqlite => format!("char({})", u32::from(it)),
         }
     }
 
     /// The key or tag of a row; NULL if one of its columns is. Tuples are escaped as by `scatterhoard_client::cache::Key`.
     pub(super) fn expression(self, template: &Template, row: &str) -> String {
         let mut terms = vec![self.literal(&template.start)];
-        let slash = match self {
-            Self::Postgres => "chr(92)",
-            Self::Sqlite => "char(92)",
-        };
+        let slash = self.character('\\');
         let escaped = |column| {
             let text = self.column(column, row);
             format!("replace(replace({text}, {slash}, {slash} || {slash}), ':', {slash} || ':')")
@@ -71,15 +72,20 @@ impl Dialect {
     fn column(self, column: &Column, row: &str) -> String {
         let name = format!("{row}.{}", quoted(&column.name));
         let text = match self {
+            // With the collation "C", only ASCII would change.
+            Self::Postgres if column.format == Format::Lower => {
+                format!("lower({name}::text COLLATE \"default\") COLLATE \"C\"")
+            }
+            Self::Sqlite if column.format == Format::Lower => format!("lower({name})"),
             // The collation of the column may ignore case.
             Self::Postgres => format!("{name}::text COLLATE \"C\""),
             // Without CASE: tools that split scripts take its END for that of the trigger.
-            Self::Sqlite if column.is_uuid => {
+            Self::Sqlite if column.format == Format::Uuid => {
                 format!("coalesce((SELECT hex({name}) WHERE typeof({name}) = 'blob'), {name})")
             }
             Self::Sqlite => name,
         };
-        if !column.is_uuid {
+        if column.format != Format::Uuid {
             return text;
         }
         let groups = ["1, 8", "9, 4", "13, 4", "17, 4", "21"];
@@ -87,11 +93,11 @@ impl Dialect {
         format!("lower({})", groups.join(" || '-' || "))
     }
 
-    /// A point in time as milliseconds since an arbitrary start.
-    pub(super) fn millis(self, time: &str) -> String {
+    /// A point in time as microseconds since an arbitrary start.
+    pub(super) fn micros(self, time: &str) -> String {
         match self {
-            Self::Postgres => format!("(date_part('epoch', {time}) * 1000)::bigint"),
-            Self::Sqlite => format!("CAST({time} * 86400000 AS INTEGER)"),
+            Self::Postgres => format!("(date_part('epoch', {time}) * 1000000)::bigint"),
+            Self::Sqlite => format!("CAST({time} * 86400000000 AS INTEGER)"),
         }
     }
 
@@ -125,6 +131,8 @@ pub(super) struct Names {
     pub(super) entries: String,
     /// The table of the installed and the retired templates, as SQL.
     pub(super) templates: String,
+    /// The counter of the appends that triggers have skipped, as SQL. SQLite has none.
+    pub(super) skips: String,
 }
 
 impl Names {
@@ -135,7 +143,20 @@ impl Names {
         };
         let base = format!("scatterhoard_outbox_{name}");
         let templates = qualified(&format!("scatterhoard_templates_{name}"));
-        Self { dialect, schema: schema.to_owned(), entries: qualified(&base), templates, base }
+        let skips = qualified(&format!("scatterhoard_skipped_{name}"));
+        Self {
+            dialect,
+            schema: schema.to_owned(),
+            entries: qualified(&base),
+            templates,
+            skips,
+            base,
+        }
+    }
+
+    /// The name of `templates` or `skipped`, without schema and quotes.
+    pub(super) fn plain(&self, object: &str) -> String {
+        self.base.replacen("outbox", object, 1)
     }
 
     /// A name that ends with eight hexadecimal digits.
@@ -159,9 +180,8 @@ impl Names {
         )
     }
 
-    /// A condition that is false during the first installation, which resets nothing.
-    pub(super) fn was_installed(&self) -> String {
-        format!("EXISTS (SELECT 1 FROM {})", self.templates)
+    pub(super) fn drop_tables(&self) -> String {
+        join([&self.entries, &self.templates].map(|it| format!("DROP TABLE IF EXISTS {it};")), "\n")
     }
 
     pub(super) fn create_templates(&self) -> String {
@@ -172,19 +192,29 @@ impl Names {
         )
     }
 
+    fn insert_templates(&self, file: &File, is_retired: u8) -> String {
+        let rows = file.templates().into_values().map(|(_, it)| {
+            let pattern = self.dialect.literal(&it.text);
+            format!("({}, '{}', {pattern}, {is_retired})", it.id.0, it.kind.name())
+        });
+        let rows = join(rows, ",\n  ");
+        format!("INSERT INTO {} (id, kind, pattern, is_retired) VALUES\n  {rows}", self.templates)
+    }
+
+    /// Records new templates as retired: relays accept their entries, and still agree with the installed file.
+    pub(super) fn announce_templates(&self, file: &File) -> String {
+        self.insert_templates(file, 1) + "\n  ON CONFLICT (id) DO NOTHING;"
+    }
+
     /// Records the templates of a file, and retires the others. A later installation removes those without entries.
     pub(super) fn record_templates(&self, file: &File) -> String {
-        let Self { dialect, entries, templates, .. } = self;
-        let rows = file.templates().into_values().map(|(_, it)| {
-            format!("({}, '{}', {}, 0)", it.id.0, it.kind.name(), dialect.literal(&it.text))
-        });
+        let Self { entries, templates, .. } = self;
         format!(
             "DELETE FROM {templates} WHERE is_retired = 1 AND id NOT IN (SELECT DISTINCT template FROM {entries});
 UPDATE {templates} SET is_retired = 1 WHERE is_retired = 0;
-INSERT INTO {templates} (id, kind, pattern, is_retired) VALUES
-  {}
+{}
   ON CONFLICT (id) DO UPDATE SET is_retired = 0;",
-            join(rows, ",\n  ")
+            self.insert_templates(file, 0)
         )
     }
 }

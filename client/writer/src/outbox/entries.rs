@@ -1,6 +1,6 @@
 //! Reads and deletes the entries of an outbox, and reads the templates that its installation has recorded.
 //!
-//! There is no cursor: a transaction can commit a low id after higher ones were read.
+//! A transaction can commit a low id after higher ones were read, and two entries can have the same id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -9,8 +9,9 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::database::Database;
-use super::dialect::join;
+use super::dialect::{Dialect, join};
 use super::file::File;
+use super::postgres;
 use super::template::{Kind, Template, TemplateId};
 
 pub(super) const BATCH_ENTRIES_MAX: usize = 1000;
@@ -18,28 +19,43 @@ pub(super) const BATCH_ENTRIES_MAX: usize = 1000;
 /// Limits the memory of a batch. A longer name causes a reset.
 const NAME_BYTES_MAX: usize = 16 << 10;
 
-pub(super) struct Entry {
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Identity {
     pub(super) id: i64,
-    created_ms: i64,
+    /// Subscribers and restored databases repeat ids.
+    created_us: i64,
+}
+
+pub(super) struct Entry {
+    pub(super) identity: Identity,
     pub(super) template: TemplateId,
     /// `None` if it is too long.
     pub(super) name: Option<Vec<u8>>,
 }
 
-/// Entries that were seen as committed.
-pub(super) struct Seen {
-    /// A condition for exactly their ids.
-    pub(super) condition: String,
-    /// The time of the newest. It protects later entries with the same ids, as a restored database creates them.
-    pub(super) created_ms_max: i64,
-}
+/// A condition for exactly some entries that were seen as committed.
+pub(super) struct Seen(pub(super) String);
 
 impl Seen {
-    pub(super) fn of(entries: &[&Entry]) -> Option<Self> {
-        let created_ms_max = entries.iter().map(|it| it.created_ms).max()?;
-        let condition = format!("id IN ({})", join(entries.iter().map(|it| it.id), ","));
-        Some(Self { condition, created_ms_max })
+    /// `IS TRUE` makes the planner hash the pairs. It would join them in a loop if it takes the outbox for empty.
+    pub(super) fn of(dialect: Dialect, entries: &[&Entry]) -> Self {
+        let identities = || entries.iter().map(|it| it.identity);
+        Self(format!(
+            "id IN ({}) AND ((id, {}) IN (VALUES {})) IS TRUE",
+            join(identities().map(|it| it.id), ","),
+            dialect.micros("created"),
+            join(identities().map(|it| format!("({},{})", it.id, it.created_us)), ",")
+        ))
     }
+}
+
+/// The ids that were in use at some moment.
+pub(super) struct Horizon {
+    /// It changes when the server starts.
+    pub(super) server: String,
+    pub(super) last_id: i64,
+    /// The open transactions that may have such ids.
+    pub(super) writers: BTreeSet<String>,
 }
 
 /// The templates that `install` has recorded.
@@ -65,46 +81,67 @@ pub(super) fn of_templates(ids: impl IntoIterator<Item = TemplateId>) -> String 
     }
 }
 
+/// A condition for the entries with these sorted ids, as a binary search.
+pub(super) fn of_ids(ranges: &[RangeInclusive<i64>]) -> String {
+    match ranges.split_at(ranges.len() / 2) {
+        (_, []) => "1 = 0".to_owned(),
+        ([], [only]) => format!("id BETWEEN {} AND {}", only.start(), only.end()),
+        (low, high) => {
+            format!(
+                "CASE WHEN id < {} THEN {} ELSE {} END",
+                high[0].start(),
+                of_ids(low),
+                of_ids(high)
+            )
+        }
+    }
+}
+
 impl Database {
-    /// Returns the first entries of all other templates after an id.
-    pub(super) async fn entries_except(
-        &self,
-        skipped: Vec<TemplateId>,
-        after: i64,
-    ) -> Result<Vec<Entry>> {
+    /// Returns the first entries after an id that do not meet a condition.
+    pub(super) async fn entries_except(&self, skipped: &str, after: i64) -> Result<Vec<Entry>> {
         let sql = format!(
             "SELECT id, {}, template, CASE WHEN octet_length(name) <= {NAME_BYTES_MAX} THEN {} END \
-             FROM {} WHERE id > {after} AND NOT {} ORDER BY id LIMIT {BATCH_ENTRIES_MAX}",
-            self.names.dialect.millis("created"),
+             FROM {} WHERE id > {after} AND NOT ({skipped}) ORDER BY id LIMIT {BATCH_ENTRIES_MAX}",
+            self.names.dialect.micros("created"),
             self.names.dialect.bytes("name"),
             self.names.entries,
-            of_templates(skipped)
         );
         let entries = self.fetch(&sql).await?.into_iter().map(|row| Entry {
-            id: row.integer(0),
-            created_ms: row.integer(1),
+            identity: Identity { id: row.integer(0), created_us: row.integer(1) },
             template: TemplateId(row.integer(2)),
             name: row.bytes(3).map(Vec::from),
         });
         Ok(entries.collect())
     }
 
-    pub(super) async fn delete(&self, Seen { condition, created_ms_max }: &Seen) -> Result<()> {
-        let created_ms = self.names.dialect.millis("created");
-        let entries = &self.names.entries;
-        self.execute(&format!(
-            "DELETE FROM {entries} WHERE {condition} AND {created_ms} <= {created_ms_max}"
-        ))
-        .await
+    pub(super) async fn delete(&self, Seen(condition): &Seen) -> Result<()> {
+        self.execute(&format!("DELETE FROM {} WHERE {condition}", self.names.entries)).await
     }
 
-    /// The age of the first entry, by the clock of the database.
-    pub(super) async fn lag(&self) -> Result<Duration> {
+    /// The id and the age of the first entry after an id, by the clock of the database.
+    pub(super) async fn first_entry(&self, after: i64) -> Result<Option<(i64, Duration)>> {
         let dialect = self.names.dialect;
-        let [now, created] = [dialect.now(), "created"].map(|it| dialect.millis(it));
-        let sql =
-            format!("SELECT {now} - {created} FROM {} ORDER BY id LIMIT 1", self.names.entries);
-        Ok(Duration::from_millis(self.fetch_one(&sql).await?.integer(0).try_into().unwrap_or(0)))
+        let [now, created] = [dialect.now(), "created"].map(|it| dialect.micros(it));
+        let sql = format!(
+            "SELECT id, {now} - {created} FROM {} WHERE id > {after} ORDER BY id LIMIT 1",
+            self.names.entries
+        );
+        let row = self.fetch_one(&sql).await?;
+        let age = Duration::from_micros(row.integer(1).try_into().unwrap_or(0));
+        Ok(row.optional_integer(0).map(|id| (id, age)))
+    }
+
+    pub(super) async fn lag(&self) -> Result<Duration> {
+        Ok(self.explain(self.first_entry(0).await).await?.unwrap_or_default().1)
+    }
+
+    /// `None` if deleted entries cost nothing. `seen`: an id that was in use before this call.
+    pub(super) async fn horizon(&self, seen: i64) -> Result<Option<Horizon>> {
+        match self.names.dialect {
+            Dialect::Postgres => postgres::horizon(self, seen).await.map(Some),
+            Dialect::Sqlite => Ok(None),
+        }
     }
 
     pub(super) async fn entries_count(&self) -> Result<i64> {

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::Deserialize;
 
+use super::stamp::Cause;
 use super::template::{Kind, Template, TemplateId, parse_name, split_unquoted};
 
 /// The names of the triggers contain it, and PostgreSQL truncates them at 63 bytes.
@@ -15,10 +17,17 @@ const NAME_BYTES_MAX: usize = 24;
 /// A function of PostgreSQL has at most this number of arguments.
 const TEMPLATES_COUNT_MAX: usize = 100;
 
+/// Entries stay in the outbox for this delay, and must not reach the age at which it counts as failed.
+const REPEAT_AFTER_MS_MAX: u64 = 30_000;
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FileText {
     name: String,
+    #[serde(default)]
+    reset_after: BTreeSet<Cause>,
+    #[serde(default)]
+    repeat_after_ms: u64,
     tables: BTreeMap<String, RuleText>,
 }
 
@@ -41,6 +50,9 @@ struct ResetText {
 pub(crate) struct File {
     pub(super) path: PathBuf,
     pub(super) name: String,
+    pub(super) reset_after: BTreeSet<Cause>,
+    /// The delay of the second invalidation, if there is one.
+    pub(super) repeat_after: Option<Duration>,
     pub(super) rules: Vec<Rule>,
 }
 
@@ -63,17 +75,29 @@ impl File {
     }
 
     fn parse(path: &Path) -> Result<Self> {
-        let FileText { name, tables } = toml::from_str(&fs::read_to_string(path)?)?;
+        let FileText { name, reset_after, repeat_after_ms, tables } =
+            toml::from_str(&fs::read_to_string(path)?)?;
         let is_plain = name.bytes().all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'));
         ensure!(
             is_plain && (1..=NAME_BYTES_MAX).contains(&name.len()),
             "the name {name:?} must have 1 to {NAME_BYTES_MAX} lower-case letters, digits, _ or -"
         );
         ensure!(!tables.is_empty(), "it has no section like [tables.posts]");
+        ensure!(
+            repeat_after_ms <= REPEAT_AFTER_MS_MAX,
+            "repeat_after_ms must be at most {REPEAT_AFTER_MS_MAX}"
+        );
+        let repeat_after = (repeat_after_ms > 0).then(|| Duration::from_millis(repeat_after_ms));
         let rules = tables
             .iter()
             .map(|(name, text)| Rule::parse(name, text).with_context(|| format!("table {name}")));
-        Ok(Self { path: path.to_owned(), name, rules: rules.collect::<Result<_>>()? })
+        Ok(Self {
+            path: path.to_owned(),
+            name,
+            reset_after,
+            repeat_after,
+            rules: rules.collect::<Result<_>>()?,
+        })
     }
 
     pub(super) fn templates(&self) -> BTreeMap<TemplateId, (&Rule, &Template)> {

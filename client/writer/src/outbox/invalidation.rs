@@ -3,46 +3,56 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use scatterhoard_client::{Cluster, Command, Error};
-use tokio::time::Instant;
+use scatterhoard_client::{Cluster, Command, Error, Value};
+use tokio::time::{Instant, sleep};
 
-use super::file::Rule;
+use super::file::{File, Rule};
 use super::template::Kind;
 
 /// An invalidation by prefix examines every key of the database.
 const PREFIX_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns a result for each name. Keys and tags count as reads, so that the client sends them again after a failover.
+/// Returns a result for each name: 1 for a key that existed. Keys and tags count as reads, so that the client sends
+/// them again after a failover.
 pub(super) async fn invalidate(
     cluster: &Cluster,
     kind: Kind,
     names: &[&[u8]],
-) -> Vec<Result<(), Error>> {
+) -> Vec<Result<Value, Error>> {
     match kind {
         Kind::Key => {
             let commands = names.iter().map(|key| Command::read("DEL").key(key));
-            cluster.run_many(commands.collect()).await.into_iter().map(|it| it.map(drop)).collect()
+            cluster.run_many(commands.collect()).await
         }
         Kind::Prefix => {
             let commands =
                 names.iter().map(|it| Command::write("HOARD.INVALIDATE").arg("PREFIX").arg(it));
             let replies =
                 cluster.run_many_until(commands.collect(), Instant::now() + PREFIX_TIMEOUT).await;
-            replies.into_iter().map(|it| it.map(drop)).collect()
+            replies.into_iter().map(|it| it.map(|_| Value::Nil)).collect()
         }
         Kind::Tag => {
             let command =
                 names.iter().fold(Command::read("HOARD.INVALIDATE").arg("TAG"), Command::arg);
-            vec![cluster.run(command).await.map(drop); names.len()]
+            vec![cluster.run(command).await; names.len()]
         }
     }
 }
 
-/// Invalidates the values of all rows of a table.
-pub(super) async fn reset(cluster: &Cluster, rule: &Rule) -> Result<()> {
-    for template in &rule.reset {
-        for result in invalidate(cluster, template.kind, &[template.text.as_bytes()]).await {
-            result.map_err(explain)?;
+/// Invalidates the values of all rows of some tables, and again after the delay of the file.
+pub(super) async fn reset(
+    cluster: &Cluster,
+    file: &File,
+    rules: impl Iterator<Item = &Rule>,
+) -> Result<()> {
+    let templates: Vec<_> = rules.flat_map(|it| &it.reset).collect();
+    let repetition = file.repeat_after.filter(|_| !templates.is_empty());
+    for pause in [Duration::ZERO].into_iter().chain(repetition) {
+        sleep(pause).await;
+        for template in &templates {
+            for result in invalidate(cluster, template.kind, &[template.text.as_bytes()]).await {
+                result.map_err(explain)?;
+            }
         }
     }
     Ok(())

@@ -1,16 +1,23 @@
-//! The triggers in PostgreSQL: their installation, and their state in the catalog.
-//!
-//! The installation is one statement that looks at the catalog when it runs. So it is atomic in any tool for migrations, and
-//! fits a database with other partitions, or with an earlier installation.
+//! The state of an outbox, its tables and its triggers in the catalog of PostgreSQL.
 
+pub(super) mod access;
 mod function;
+pub(super) mod install;
+mod script;
 
 use anyhow::{Result, ensure};
 
 use super::database::Database;
 use super::dialect::{Dialect, Names, join, quoted};
-use super::file::{File, Rule};
-use super::schema::{Content, Relation, Table, TableColumn};
+use super::entries::Horizon;
+use super::file::Rule;
+use super::schema::{Content, Inspection, Relation, Table, TableColumn, Visibility};
+use super::stamp::{Cause, Stamp};
+
+/// A condition for the table `c`. A statement fires only the statement triggers of the table that it names, and logical
+/// replication fires none. So members of hierarchies and subscriptions get row triggers.
+const NEEDS_ROW_TRIGGERS: &str = "(relkind = 'p' OR c.oid IN (SELECT inhrelid FROM pg_inherits
+    UNION SELECT inhparent FROM pg_inherits UNION SELECT srrelid FROM pg_subscription_rel))";
 
 fn literal(text: &str) -> String {
     Dialect::Postgres.literal(text)
@@ -25,7 +32,7 @@ fn dollar_quoted(body: &str) -> String {
 }
 
 /// An expression for the OID. Unlike `regclass`, it needs no right for the schema.
-pub(super) fn relation_id(schema: Option<&str>, name: &str) -> String {
+fn relation_id(schema: Option<&str>, name: &str) -> String {
     let place = schema
         .map_or("pg_table_is_visible(c.oid)".to_owned(), |it| format!("nspname = {}", literal(it)));
     format!(
@@ -34,16 +41,27 @@ pub(super) fn relation_id(schema: Option<&str>, name: &str) -> String {
     )
 }
 
+fn entries_id(names: &Names) -> String {
+    relation_id(Some(&names.schema), &names.base)
+}
+
+fn templates_id(names: &Names) -> String {
+    relation_id(Some(&names.schema), &names.plain("templates"))
+}
+
 fn table_id(database: &Database, rule: &Rule) -> String {
     relation_id(rule.schema.as_deref().or(database.schema.as_deref()), &rule.table)
 }
 
-/// The schema of the search path that has the outbox, or else its first one.
+/// The schema of the search path that has the outbox, even if this role may not use it, or else its first one.
 pub(super) async fn default_schema(database: &Database) -> Result<String> {
     let sql = format!(
         "SELECT coalesce((SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
-         WHERE c.oid = {}), current_schema())::text",
-        relation_id(None, &database.names.base)
+         WHERE c.oid = {}), (SELECT min(nspname::text) FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace, \
+         regexp_split_to_table(current_setting('search_path'), ' *, *') AS part \
+         WHERE relname = '{}' AND part IN (nspname, quote_ident(nspname))), current_schema())::text",
+        relation_id(None, &database.names.base),
+        database.names.base
     );
     let schema = database.fetch_one(&sql).await?.text(0).to_owned();
     ensure!(
@@ -63,15 +81,19 @@ pub(super) async fn table<'a>(database: &Database, rule: &'a Rule) -> Result<Tab
     // A domain has the category and the output function of its base type.
     let sql = format!(
         "SELECT nspname::text, relkind::text, attname::text, format_type(atttypid, atttypmod), typcategory::text, \
-         typoutput::text FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
-         JOIN pg_attribute ON attrelid = c.oid JOIN pg_type t ON t.oid = atttypid \
+         typoutput::text, CASE attgenerated WHEN 'v' THEN {NEEDS_ROW_TRIGGERS}::text END, \
+         concat(a.xmin, ' ', relnatts) FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
+         JOIN pg_attribute a ON attrelid = c.oid JOIN pg_type t ON t.oid = atttypid \
          WHERE c.oid = {} AND attnum > 0 ORDER BY attnum",
         table_id(database, rule)
     );
     let rows = database.fetch(&sql).await?;
     let Some(first) = rows.first() else { return Ok(unchecked_table(rule, "")) };
-    let relation =
-        if matches!(first.text(1), "r" | "p") { Relation::Table } else { Relation::Other };
+    let relation = match first.text(1) {
+        "r" | "p" => Relation::Table,
+        "m" => Relation::MaterializedView,
+        _ => Relation::Other,
+    };
     let columns = rows.iter().map(|row| {
         let content = match (row.text(4), row.text(5)) {
             (_, "int2out" | "int4out" | "int8out") => Content::Integer,
@@ -80,7 +102,18 @@ pub(super) async fn table<'a>(database: &Database, rule: &'a Rule) -> Result<Tab
             ("S" | "E", _) => Content::Text,
             _ => Content::Other,
         };
-        TableColumn { name: row.text(2).to_owned(), declared: row.text(3).to_owned(), content }
+        let visibility = match row.text(6) {
+            "true" => Visibility::Null,
+            "false" => Visibility::Fails,
+            _ => Visibility::Value,
+        };
+        TableColumn {
+            name: row.text(2).to_owned(),
+            declared: row.text(3).to_owned(),
+            content,
+            visibility,
+            version: row.text(7).to_owned(),
+        }
     });
     Ok(Table {
         relation: Some(relation),
@@ -89,147 +122,140 @@ pub(super) async fn table<'a>(database: &Database, rule: &'a Rule) -> Result<Tab
     })
 }
 
-/// A query for the triggers that a table and its descendants need, parents first.
-///
-/// A statement fires only the statement triggers of the table that it names, and logical replication fires none. So members
-/// of hierarchies and subscriptions get row triggers.
+/// A subquery for tables and their descendants.
+fn parts(ids: &str) -> String {
+    format!(
+        "(WITH RECURSIVE tree (id, depth) AS (
+    SELECT {ids}, 0 UNION SELECT inhrelid, depth + 1 FROM pg_inherits JOIN tree ON inhparent = id)
+    SELECT id, max(depth) AS depth FROM tree GROUP BY id) AS parts"
+    )
+}
+
+/// A query for the triggers that a table and its descendants need. A partition inherits the row trigger of its parent.
 fn needed_triggers(table_id: &str, function: &str) -> String {
     format!(
-        "WITH RECURSIVE parts (id, depth) AS (
-    SELECT {table_id}, 0 UNION SELECT inhrelid, depth + 1 FROM pg_inherits JOIN parts ON inhparent = id)
-  SELECT id::regclass AS target, relowner, '{function}_' || suffix AS name, events, clause
-  FROM parts JOIN pg_class ON oid = id, (VALUES
+        "SELECT id::regclass AS target, depth, relowner, '{function}_' || suffix AS name, events, clause,
+    relispartition AND depth > 0 AND suffix = 'row' AS is_inherited
+  FROM {} JOIN pg_class c ON c.oid = id, (VALUES
     ('insert', 'INSERT', 'REFERENCING NEW TABLE AS new_rows', false),
     ('update', 'UPDATE', 'REFERENCING OLD TABLE AS old_rows NEW TABLE AS new_rows', false),
     ('delete', 'DELETE', 'REFERENCING OLD TABLE AS old_rows', false),
     ('row', 'INSERT OR UPDATE OR DELETE', 'FOR EACH ROW', true),
     ('truncate', 'TRUNCATE', '', NULL)) AS kinds (suffix, events, clause, is_for_rows)
-  WHERE coalesce(is_for_rows = (relkind = 'p' OR id IN (SELECT inhrelid FROM pg_inherits
-    UNION SELECT inhparent FROM pg_inherits UNION SELECT srrelid FROM pg_subscription_rel)), relkind <> 'f')
-  ORDER BY depth, id, suffix"
+  WHERE coalesce(is_for_rows = {NEEDS_ROW_TRIGGERS}, relkind <> 'f')",
+        parts(table_id)
     )
 }
 
-pub(super) async fn faults(database: &Database, rule: &Rule) -> Result<Vec<String>> {
+/// A condition for a row of `pg_proc`. A body names the outbox as text, which does not follow a rename.
+fn appends_here(names: &Names) -> String {
+    format!("(prosecdef AND strpos(prosrc, {}) > 0)", literal(&names.append()))
+}
+
+/// Returns the faults of the triggers. Their stamp changes when rows may have changed without a trigger: one was disabled or
+/// enabled, or a partition was attached or removed.
+pub(super) async fn inspect_table<'a>(
+    database: &Database,
+    rule: &'a Rule,
+    found: &mut Inspection<'a>,
+) -> Result<Vec<String>> {
     let sql = format!(
-        "SELECT name, target::text, tgenabled::text FROM ({}) AS needed \
-         LEFT JOIN pg_trigger ON tgrelid = target AND tgname = name WHERE coalesce(tgenabled NOT IN ('O', 'A'), true)",
+        "SELECT name, target::text, CASE WHEN t.oid IS NULL THEN 'missing' WHEN tgenabled NOT IN ('O', 'A') THEN 'disabled' \
+         WHEN NOT (SELECT {} FROM pg_proc f WHERE f.oid = tgfoid) THEN 'outdated: its function does not reach the outbox' END, \
+         t.xmin::text::bigint FROM ({}) AS needed LEFT JOIN pg_trigger t ON tgrelid = target AND tgname = name \
+         ORDER BY depth, target, name",
+        appends_here(&database.names),
         needed_triggers(&table_id(database, rule), &function::name(&database.names, rule))
     );
-    let faults = database.fetch(&sql).await?.into_iter().map(|row| {
-        let state = if row.text(2).is_empty() { "missing" } else { "disabled" };
-        format!("the trigger {} on {} is {state}", row.text(0), row.text(1))
-    });
-    Ok(faults.collect())
+    let rows = database.fetch(&sql).await?;
+    let text = join(rows.iter().filter_map(|row| row.optional_integer(3)), " ");
+    if !text.is_empty() {
+        found.stamps.push(Stamp { cause: Cause::Triggers, rule: Some(rule), text });
+    }
+    if rule.schema.is_none() {
+        found.warnings.extend(namesakes(database, rule).await?);
+    }
+    let faulty = rows.iter().filter(|row| !row.text(2).is_empty());
+    Ok(faulty
+        .map(|row| format!("the trigger {} on {} is {}", row.text(0), row.text(1), row.text(2)))
+        .collect())
 }
 
-/// A text that changes when rows may have changed without a trigger: one was disabled or enabled, or a partition was
-/// attached or removed. `None` without triggers.
-pub(super) async fn stamp(database: &Database, rule: &Rule) -> Result<Option<String>> {
+/// A warning if another search path, as that of a tenant, finds a table without the triggers of any outbox.
+async fn namesakes(database: &Database, rule: &Rule) -> Result<Option<String>> {
     let sql = format!(
-        "SELECT string_agg(t.xmin::text, ' ' ORDER BY t.oid) FROM ({}) AS needed \
-         JOIN pg_trigger t ON tgrelid = target AND tgname = name",
-        needed_triggers(&table_id(database, rule), &function::name(&database.names, rule))
+        "SELECT relnamespace::regnamespace::text FROM pg_class o WHERE relname = {} AND o.oid <> {} \
+         AND relkind IN ('r', 'p') AND relpersistence <> 't' AND NOT EXISTS (SELECT FROM pg_trigger \
+         WHERE tgrelid = o.oid AND starts_with(tgname, 'scatterhoard_outbox_')) ORDER BY 1 LIMIT 5",
+        literal(&rule.table),
+        table_id(database, rule)
     );
-    Ok(Some(database.fetch_one(&sql).await?.text(0).to_owned()).filter(|it| !it.is_empty()))
+    let schemas = database.texts(&sql).await?.join(", ");
+    Ok((!schemas.is_empty()).then(|| {
+        format!(
+            "table {0} also exists without triggers in other schemas, such as {schemas}; name each cached one as \
+             [tables.\"SCHEMA.{0}\"]",
+            rule.name
+        )
+    }))
 }
 
-pub(super) fn install(names: &Names, file: &File, tables: &[Table<'_>]) -> String {
-    // A vacuum that truncates the table would block the writes of the application.
-    let create_entries = format!(
-        "CREATE TABLE IF NOT EXISTS {} (
-  id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
-  template bigint NOT NULL DEFAULT 0,
-  created timestamptz NOT NULL DEFAULT {},
-  name text COLLATE \"C\" NOT NULL
-) WITH (vacuum_truncate = false, autovacuum_vacuum_scale_factor = 0);",
-        names.entries,
-        names.dialect.now()
+/// The stamp waits for the repair, so that a lasting fault does not cause a reset at each check.
+pub(super) async fn inspect_skips(database: &Database, found: &mut Inspection<'_>) -> Result<()> {
+    let sql = format!("SELECT {}", access::skips_count(&database.names));
+    let count = database.fetch_one(&sql).await?.integer(0);
+    if found.access.is_empty() && found.problems.is_empty() {
+        found.stamps.push(Stamp { cause: Cause::Skips, rule: None, text: count.to_string() });
+    }
+    if count > 0 {
+        let text = "triggers have skipped entries, so cached values may be old; run `outbox install`, which resets all tables";
+        found.access.push(text.to_owned());
+    }
+    Ok(())
+}
+
+pub(super) async fn is_installed(database: &Database) -> Result<bool> {
+    let sql = format!("SELECT count({})", entries_id(&database.names));
+    Ok(database.fetch_one(&sql).await?.integer(0) > 0)
+}
+
+/// A condition that is true from the first step of an installation or upgrade in the current form.
+fn has_current_key(names: &Names) -> String {
+    let id = entries_id(names);
+    format!("EXISTS (SELECT FROM pg_index WHERE indisprimary AND indnatts = 2 AND indrelid = {id})")
+}
+
+/// Also true after a part of an upgrade.
+pub(super) async fn has_old_form(database: &Database) -> Result<bool> {
+    let sql = format!(
+        "SELECT count(*) FROM pg_trigger t JOIN pg_proc f ON f.oid = tgfoid WHERE {} AND NOT (tgqual IS NOT NULL AND {})",
+        own_triggers(&database.names),
+        function::IS_GUARDED
     );
-    block(
-        names,
-        &[
-            create_entries,
-            names.create_templates(),
-            // Everybody can read them in the functions, too.
-            format!("GRANT SELECT ON {} TO PUBLIC;", names.templates),
-            drop_other_functions(names, &file.rules),
-            join(tables.iter().map(|table| install_table(names, table)), "\n"),
-            drop_other_triggers(names),
-            names.record_templates(file),
-        ],
-    )
+    Ok(database.fetch_one(&sql).await?.integer(0) > 0)
 }
 
-/// Changing a trigger waits for the open writes of its table, so the reset follows all that had other triggers or none.
-/// `ALWAYS` includes sessions with `session_replication_role = replica`.
-fn install_table(names: &Names, table: &Table<'_>) -> String {
-    let name = function::name(names, table.rule);
-    let function = format!("{}.{}()", quoted(&names.schema), quoted(&name));
-    let expressions = table.rule.templates.iter().map(|it| names.dialect.expression(it, "r"));
-    format!(
-        "
-PERFORM {expressions} FROM (SELECT (NULL::{table}).*) AS r;
-CREATE OR REPLACE FUNCTION {function} RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS {body};
-REVOKE ALL ON FUNCTION {function} FROM PUBLIC;
-has_changed := false;
-FOR item IN {needed}
-LOOP
-  SELECT tgenabled IN ('O', 'A') INTO is_enabled FROM pg_trigger WHERE tgrelid = item.target AND tgname = item.name;
-  IF is_enabled IS NULL THEN
-    EXECUTE concat_ws(' ', 'CREATE TRIGGER', quote_ident(item.name), 'AFTER', item.events, 'ON', item.target, item.clause,
-      'EXECUTE FUNCTION', {function_text});
-  END IF;
-  IF NOT coalesce(is_enabled, NOT pg_has_role(item.relowner, 'USAGE')) THEN
-    EXECUTE concat_ws(' ', 'ALTER TABLE', item.target, 'ENABLE ALWAYS TRIGGER', quote_ident(item.name));
-  END IF;
-  has_changed := has_changed OR is_enabled IS NOT TRUE;
-  kept := kept || (SELECT oid FROM pg_trigger WHERE tgrelid = item.target AND tgname = item.name);
-END LOOP;
-{reset}
-",
-        expressions = join(expressions, ", "),
-        body = dollar_quoted(&function::body(names, table.rule)),
-        needed = needed_triggers(&format!("{}::regclass::oid", literal(&table.sql)), &name),
-        function_text = literal(&function),
-        reset = names.append_reset(table.rule, &format!("has_changed AND {}", names.was_installed())),
-        table = table.sql,
-    )
+/// The name of a WAL file starts with the timeline. That of the last checkpoint would follow a promotion by minutes.
+pub(super) async fn timeline(database: &Database) -> Result<String> {
+    let sql = "SELECT CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END";
+    Ok(database.fetch_one(sql).await?.text(0).to_owned())
 }
 
-pub(super) fn drop_triggers(names: &Names) -> String {
-    block(names, &[drop_other_triggers(names)])
-}
-
-pub(super) fn drop_functions(names: &Names) -> String {
-    block(names, &[drop_other_functions(names, &[])])
-}
-
-/// One statement, which excludes other installations. It releases its tables and starts again before a wait reaches
-/// `deadlock_timeout`, which could abort a transaction of the application.
-fn block(names: &Names, statements: &[String]) -> String {
-    let body = format!(
-        "DECLARE item record; kept oid[] := ARRAY[]::oid[]; is_enabled boolean; has_changed boolean;
-  usual_timeout text := current_setting('lock_timeout');
-BEGIN
-PERFORM pg_advisory_xact_lock(hashtext('{}'));
-PERFORM set_config('lock_timeout', '400ms', true);
-FOR attempt IN REVERSE 20..1 LOOP
-BEGIN
-{}
-EXIT;
-EXCEPTION WHEN lock_not_available THEN
-  IF attempt = 1 THEN RAISE; END IF;
-  PERFORM pg_sleep(0.3);
-END;
-END LOOP;
-PERFORM set_config('lock_timeout', usual_timeout, true);
-END",
-        names.base,
-        statements.join("\n")
+/// A writer locks the outbox before it takes an id, so the locks are read last. Rejected: the oldest transaction id, which any
+/// long transaction of the server holds back.
+pub(super) async fn horizon(database: &Database, seen: i64) -> Result<Horizon> {
+    let entries = literal(&database.names.entries);
+    let sql = format!(
+        "SELECT pg_postmaster_start_time()::text, {}, (SELECT string_agg(virtualtransaction, ' ') FROM pg_locks \
+         WHERE relation = {entries}::regclass AND mode = 'RowExclusiveLock')",
+        access::last_value(&format!("pg_get_serial_sequence({entries}, 'id')::regclass"))
     );
-    format!("DO {};", dollar_quoted(&body))
+    let row = database.fetch_one(&sql).await?;
+    Ok(Horizon {
+        server: row.text(0).to_owned(),
+        last_id: row.optional_integer(1).unwrap_or(seen),
+        writers: row.text(2).split_whitespace().map(str::to_owned).collect(),
+    })
 }
 
 fn own_functions(names: &Names) -> String {
@@ -241,27 +267,13 @@ fn own_functions(names: &Names) -> String {
     )
 }
 
-/// With their triggers.
-fn drop_other_functions(names: &Names, kept: &[Rule]) -> String {
+/// A condition for the trigger `t`. Its function stays behind when the outbox moves to another schema.
+fn own_triggers(names: &Names) -> String {
     format!(
-        "FOR item IN {} AND proname <> ALL (ARRAY[{}]::name[])
-LOOP
-  EXECUTE concat_ws(' ', 'DROP FUNCTION', item.oid::regprocedure, 'CASCADE');
-END LOOP;",
+        "(tgfoid IN ({}) OR starts_with(tgname, '{}_')
+  AND t.oid IN (SELECT objid FROM pg_depend WHERE refclassid = 'pg_class'::regclass AND refobjid = {}))",
         own_functions(names),
-        join(kept.iter().map(|rule| literal(&function::name(names, rule))), ", ")
-    )
-}
-
-/// Drops those that are not in `kept`. The row trigger of a partition is dropped with that of its parent.
-fn drop_other_triggers(names: &Names) -> String {
-    format!(
-        "FOR item IN SELECT tgname, tgrelid FROM pg_trigger t WHERE t.oid <> ALL (kept) AND tgfoid IN (
-  {})
-  AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = t.tableoid AND objid = t.oid AND deptype = 'P')
-LOOP
-  EXECUTE concat_ws(' ', 'DROP TRIGGER', quote_ident(item.tgname), 'ON', item.tgrelid::regclass);
-END LOOP;",
-        own_functions(names)
+        names.base,
+        entries_id(names)
     )
 }

@@ -4,26 +4,32 @@
 
 mod batch;
 mod checks;
+mod events;
+mod floor;
+mod repeats;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use scatterhoard_client::Cluster;
+use scatterhoard_client::{Cluster, Value};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use self::batch::Batch;
+use self::batch::{Batch, names_by_template};
+use self::checks::Probes;
+use self::events::Events;
+use self::floor::Floor;
+use self::repeats::Repeats;
 use super::database::Database;
 use super::dialect::Dialect;
-use super::entries::{BATCH_ENTRIES_MAX, Recorded, Seen};
+use super::entries::{BATCH_ENTRIES_MAX, Entry, Recorded, Seen, of_ids, of_templates};
 use super::file::File;
 use super::health::{Health, Problem};
 use super::invalidation::{self, explain};
-use super::template::{Kind, TemplateId};
+use super::template::Kind;
 use crate::args::DatabaseArgs;
 
 /// Rejected: `NOTIFY`, which serializes commits, and does not pass a pooler.
@@ -47,8 +53,9 @@ pub(crate) struct Relay {
     cluster: Cluster,
     /// Replaced after an edited file was installed.
     file: RefCell<Rc<File>>,
-    /// The last stamp of each rule, by its templates.
-    stamps: RefCell<BTreeMap<Vec<TemplateId>, String>>,
+    events: RefCell<Events>,
+    probes: Probes,
+    floor: Floor,
     health: Health,
 }
 
@@ -62,6 +69,7 @@ struct Schedule {
     tags_due: Option<Instant>,
     /// A full batch of tags or of failing keys may hide other keys. So the next round reads only keys, after this id.
     keys_after: Option<i64>,
+    repeats: Repeats,
 }
 
 fn has_passed(time: Option<Instant>) -> bool {
@@ -78,7 +86,9 @@ impl Relay {
             database,
             cluster,
             file: RefCell::new(Rc::new(file)),
-            stamps: RefCell::default(),
+            events: RefCell::default(),
+            probes: Probes::default(),
+            floor: Floor::default(),
             health,
         })
     }
@@ -91,9 +101,10 @@ impl Relay {
         Rc::clone(&self.file.borrow())
     }
 
-    /// Checks the triggers, so that the first answer of `/ready` is true.
+    /// Checks the triggers, so that the first answer of `/ready` is true, and takes the first stamps.
     pub(crate) async fn start(&self) {
         self.health.record(Problem::Inspection, self.check_triggers().await);
+        self.health.record(Problem::Cluster, self.check_cluster().await);
         info!(outbox = self.file().name, "started");
     }
 
@@ -104,6 +115,7 @@ impl Relay {
             never = self.watch_lag() => never,
             never = self.watch_cluster() => never,
             never = self.watch_triggers() => never,
+            never = self.handle_events() => never,
         }
     }
 
@@ -119,23 +131,34 @@ impl Relay {
         loop {
             let pause = self.round(&mut schedule).await.unwrap_or_else(|error| {
                 self.health.record::<()>(Problem::Relay, Err(error));
+                self.floor.clear();
                 RETRY_PAUSE
             });
             sleep(pause).await;
         }
     }
 
-    /// Relays one batch, and returns the pause before the next.
-    async fn round(&self, schedule: &mut Schedule) -> Result<Duration> {
-        let keys_after = schedule.keys_after.take();
-        let has_tags = keys_after.is_none() && has_passed(schedule.tags_due);
-        let file = self.file();
+    /// Reads a batch. `has_tags`: false for only keys.
+    async fn read(
+        &self,
+        file: &File,
+        schedule: &mut Schedule,
+        has_tags: bool,
+    ) -> Result<Vec<Entry>> {
+        let after = schedule.keys_after.take().unwrap_or(0).max(self.floor.id());
         let own = file.templates();
         let newer = schedule.recorded.installed.iter().filter(|id| !own.contains_key(id));
         let known = own.values().map(|(_, it)| *it).chain(schedule.recorded.retired.values());
         let paused = known.filter(|it| !has_tags && it.kind != Kind::Key).map(|it| &it.id);
-        let skipped = newer.chain(paused).copied().collect();
-        let entries = self.database.entries_except(skipped, keys_after.unwrap_or(0)).await?;
+        let now = Instant::now();
+        let waiting = of_ids(&schedule.repeats.waiting(now));
+        let skipped = format!("{} OR {waiting}", of_templates(newer.chain(paused).copied()));
+        let entries = self.database.entries_except(&skipped, after).await?;
+        self.floor.record_seen(entries.last().map_or(0, |it| it.identity.id));
+        if has_tags {
+            let last_id = entries.get(BATCH_ENTRIES_MAX - 1).map_or(i64::MAX, |it| it.identity.id);
+            schedule.repeats.forget_deleted(&entries, last_id, now);
+        }
         // After the entries, so that it has the templates of each.
         if has_passed(schedule.templates_due)
             || entries.iter().any(|it| !own.contains_key(&it.template))
@@ -144,6 +167,14 @@ impl Relay {
             schedule.templates_due = Some(Instant::now() + TEMPLATES_INTERVAL);
             self.reload(&schedule.recorded);
         }
+        Ok(entries)
+    }
+
+    /// Relays one batch, and returns the pause before the next.
+    async fn round(&self, schedule: &mut Schedule) -> Result<Duration> {
+        let has_tags = schedule.keys_after.is_none() && has_passed(schedule.tags_due);
+        let file = self.file();
+        let entries = self.read(&file, schedule, has_tags).await?;
         let is_full = entries.len() == BATCH_ENTRIES_MAX;
         schedule.keys_after = (is_full && has_tags).then_some(0);
         if is_full && has_tags && has_passed(schedule.count_due) {
@@ -161,25 +192,52 @@ impl Relay {
         let keys = batch.names(Kind::Key);
         let mut result = self.invalidate(&mut batch, Kind::Key, &keys).await;
         if result.is_err() {
-            schedule.keys_after = entries.last().filter(|_| is_full).map(|it| it.id);
+            schedule.keys_after = entries.last().filter(|_| is_full).map(|it| it.identity.id);
         } else if has_tags {
             let started = Instant::now();
             result = self.invalidate_tags(&mut batch).await;
             schedule.tags_due = result.is_ok().then(|| Instant::now() + started.elapsed());
         }
-        let invalidated = batch.invalidated();
-        let done = Seen::of(&[&invalidated[..], &batch.discarded].concat());
-        if let Some(done) = &done {
-            self.delete(done).await?;
-            self.health.record_relayed(invalidated.len());
-            self.health.record_discarded(batch.discarded.len());
-        }
+        let has_progressed = self.complete(&file, &batch, &mut schedule.repeats).await?;
         result?;
         // A round without tags does not show that they work again.
         if has_tags {
             self.health.record(Problem::Relay, Ok(()));
         }
-        Ok(if is_full && done.is_some() { Duration::ZERO } else { POLL_INTERVAL })
+        Ok(if is_full && has_progressed { Duration::ZERO } else { POLL_INTERVAL })
+    }
+
+    /// Deletes the entries that are done, and keeps those that need a second invalidation. Returns true if there were any.
+    async fn complete(
+        &self,
+        file: &File,
+        batch: &Batch<'_>,
+        repeats: &mut Repeats,
+    ) -> Result<bool> {
+        let (mut done, first): (Vec<_>, Vec<_>) =
+            batch.invalidated().into_iter().partition(|it| repeats.contains(it));
+        let templates = file.templates();
+        for (id, names) in names_by_template(&first) {
+            if let Some((_, template)) = templates.get(&id).filter(|(_, it)| it.kind == Kind::Key) {
+                self.health.record_keys(
+                    template,
+                    names.len(),
+                    names.intersection(&batch.found).count(),
+                );
+            }
+        }
+        let mut has_kept = false;
+        match file.repeat_after {
+            Some(delay) => has_kept = repeats.add(&first, Instant::now() + delay),
+            None => done.extend(first),
+        }
+        let deleted = [&done[..], &batch.discarded].concat();
+        if !deleted.is_empty() {
+            self.delete(&Seen::of(self.database.names.dialect, &deleted)).await?;
+            self.health.record_relayed(done.len());
+            self.health.record_discarded(batch.discarded.len());
+        }
+        Ok(has_kept || !deleted.is_empty())
     }
 
     /// Uses the file on the disk if that is the installed one. Otherwise the check of the triggers reports the difference.
@@ -204,7 +262,12 @@ impl Relay {
         let results = invalidation::invalidate(&self.cluster, kind, names).await;
         let acknowledged = names.iter().zip(&results).filter(|(_, result)| result.is_ok());
         batch.acknowledged.extend(acknowledged.map(|(name, _)| (kind, *name)));
-        results.into_iter().collect::<Result<(), _>>().map_err(explain)
+        if kind == Kind::Key {
+            let found =
+                names.iter().zip(&results).filter(|(_, it)| matches!(it, Ok(Value::Integer(1))));
+            batch.found.extend(found.map(|(name, _)| *name));
+        }
+        results.into_iter().try_for_each(|it| it.map(drop)).map_err(explain)
     }
 
     /// Invalidates all prefixes, and the oldest tags.
@@ -225,11 +288,15 @@ impl Relay {
 
     /// Returns true if the backlog was too large, and a reset has replaced the entries of one table.
     async fn replace_backlog(&self, file: &File, schedule: &mut Schedule) -> Result<bool> {
-        let Some(rule) = self.database.overflowing_rule(file).await? else { return Ok(false) };
+        let waiting = of_ids(&schedule.repeats.waiting(Instant::now()));
+        let Some(rule) = self.database.overflowing_rule(file, &waiting).await? else {
+            return Ok(false);
+        };
         let pages = self.database.backlog(rule).await?;
         let started = Instant::now();
-        invalidation::reset(&self.cluster, rule).await?;
-        schedule.tags_due = Some(Instant::now() + started.elapsed());
+        invalidation::reset(&self.cluster, file, [rule].into_iter()).await?;
+        let work = started.elapsed().saturating_sub(file.repeat_after.unwrap_or_default());
+        schedule.tags_due = Some(Instant::now() + work);
         warn!(table = rule.name, "reset, because its backlog is too large");
         for page in &pages {
             self.delete(page).await?;

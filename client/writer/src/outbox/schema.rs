@@ -1,13 +1,13 @@
 //! Compares the file of an outbox with the tables, columns and triggers of the database.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Context as _, Result, ensure};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::database::Database;
 use super::dialect::{Dialect, join};
 use super::file::{File, Rule};
-use super::template::{Column, Template};
+use super::stamp::{Cause, Stamp};
+use super::template::{Column, Format, Template};
 use super::{postgres, sqlite};
 
 /// The table of a rule.
@@ -23,6 +23,7 @@ pub(super) struct Table<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Relation {
     Table,
+    MaterializedView,
     /// A view, a foreign or virtual table, or an index.
     Other,
 }
@@ -31,6 +32,17 @@ pub(super) struct TableColumn {
     pub(super) name: String,
     pub(super) declared: String,
     pub(super) content: Content,
+    pub(super) visibility: Visibility,
+    /// It changes with each `ALTER` of the column, and with each new column. Empty if the database does not show that.
+    pub(super) version: String,
+}
+
+/// The result when a trigger reads a column.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Visibility {
+    Value,
+    Fails,
+    Null,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,14 +58,17 @@ pub(super) enum Content {
 
 /// The state of an installation.
 #[derive(Default)]
-pub(super) struct Inspection {
+pub(super) struct Inspection<'a> {
+    /// Differences from the file.
     pub(super) problems: Vec<String>,
-    /// By the name of a rule: see [`postgres::stamp`].
-    pub(super) stamps: BTreeMap<String, String>,
+    /// Reasons for which entries are skipped or hidden.
+    pub(super) access: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    pub(super) stamps: Vec<Stamp<'a>>,
 }
 
 impl Table<'_> {
-    fn column(&self, dialect: Dialect, name: &str) -> Option<&TableColumn> {
+    pub(super) fn column(&self, dialect: Dialect, name: &str) -> Option<&TableColumn> {
         self.columns.iter().find(|it| match dialect {
             Dialect::Postgres => it.name == name,
             Dialect::Sqlite => it.name.eq_ignore_ascii_case(name),
@@ -66,22 +81,32 @@ impl Table<'_> {
             format!("table {table} does not exist; check its spelling, case and schema")
         })?;
         ensure!(
+            relation != Relation::MaterializedView,
+            "{table} is a materialized view: REFRESH fires no trigger, and those of its tables would fire too early; \
+             invalidate its values after each refresh"
+        );
+        ensure!(
             relation == Relation::Table,
             "{table} is a view, or another object without rows of its own; name the tables behind it"
         );
-        for Column { name, is_uuid } in self.rule.templates.iter().flat_map(Template::columns) {
-            let TableColumn { declared, content, .. } =
+        for Column { name, format } in self.rule.templates.iter().flat_map(Template::columns) {
+            let TableColumn { declared, content, visibility, .. } =
                 self.column(dialect, name).with_context(|| {
                     let names = join(self.columns.iter().map(|it| &it.name), ", ");
                     format!("table {table} has no column {name:?}, only {names}")
                 })?;
+            ensure!(
+                *visibility != Visibility::Null,
+                "table {table}: column {name:?} is virtual, so triggers cannot read it; make it STORED"
+            );
+            let is_uuid = *format == Format::Uuid;
             let fits = match content {
                 Content::Text | Content::Uuid => true,
                 Content::Integer => !is_uuid,
-                Content::Blob => *is_uuid,
+                Content::Blob => is_uuid,
                 Content::Other => false,
             };
-            let needed = if *is_uuid { "a UUID" } else { "an integer, a text or a UUID" };
+            let needed = if is_uuid { "a UUID" } else { "an integer, a text or a UUID" };
             ensure!(
                 fits,
                 "table {table}: column {name:?} has the type {declared}, but must be {needed}"
@@ -90,43 +115,10 @@ impl Table<'_> {
         Ok(())
     }
 
-    /// A name for an invented row.
-    fn invented(&self, dialect: Dialect, template: &Template) -> String {
-        let value = |column: &Column| match self.column(dialect, &column.name).map(|it| it.content)
-        {
-            Some(Content::Integer) => "17",
-            Some(Content::Text) if !column.is_uuid => "text",
-            _ => "01234567-89ab-4def-8123-456789abcdef",
-        };
-        let parts = template
-            .placeholders
-            .iter()
-            .map(|it| join(it.columns.iter().map(value), ":") + &it.suffix);
-        template.start.clone() + &parts.collect::<String>()
-    }
-
-    /// Likely mistakes in a valid template.
-    fn warnings(
-        &self,
-        dialect: Dialect,
-        template: &Template,
-    ) -> impl Iterator<Item = &'static str> {
-        let lacks_hyphens = template.columns().filter(|it| !it.is_uuid).any(|it| {
-            self.column(dialect, &it.name)
-                .is_some_and(|it| it.declared.eq_ignore_ascii_case("char(32)"))
-        });
-        let warnings = [
-            (
-                self.rule.lacks_prefix(template),
-                "no prefix of the reset covers it, so its values need a tag of the reset",
-            ),
-            (
-                template.is_constant() && template.text.contains(['{', '$', '*']),
-                "this is literal text; a column is written as ${id}",
-            ),
-            (lacks_hyphens, "a UUID of Django gets its hyphens with ${id:uuid}"),
-        ];
-        warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text))
+    fn stamp(&self) -> String {
+        let columns =
+            self.columns.iter().map(|it| format!("{} {} {}", it.name, it.declared, it.version));
+        xxh3_64(join(columns, ",").as_bytes()).to_string()
     }
 }
 
@@ -151,40 +143,62 @@ impl Database {
         Ok(tables)
     }
 
-    /// Lines with an example of each template, from a real row if one can be read.
-    pub(super) async fn examples(&self, tables: &[Table<'_>]) -> String {
-        let dialect = self.names.dialect;
-        let mut lines = String::new();
-        for table in tables {
-            lines += &format!("table {}\n", table.sql);
-            for template in &table.rule.templates {
-                let name = dialect.expression(template, "r");
-                let sql = format!(
-                    "SELECT min(name) FROM (SELECT {name} AS name FROM {} AS r LIMIT 100) AS names",
-                    table.sql
-                );
-                let example = match self.fetch_one(&sql).await.unwrap_or_default().text(0) {
-                    "" => table.invented(dialect, template),
-                    name => name.to_owned(),
-                };
-                let line = format!(
-                    "  {} {}, for example {example:.200}",
-                    template.kind.name(),
-                    template.text
-                );
-                lines += &(line.replace(char::is_control, "\u{fffd}") + "\n");
-                lines.extend(
-                    table.warnings(dialect, template).map(|it| format!("    warning: {it}\n")),
-                );
-            }
+    async fn access_faults(&self) -> Result<Vec<String>> {
+        match self.names.dialect {
+            Dialect::Postgres => postgres::access::faults(self).await,
+            Dialect::Sqlite => sqlite::access_faults(self).await,
         }
-        lines
+    }
+
+    /// Adds the likely causes to an error, with their repairs.
+    pub(super) async fn explain<T>(&self, result: Result<T>) -> Result<T> {
+        let Err(error) = result else { return result };
+        let faults = self.access_faults().await.unwrap_or_default();
+        Err(if faults.is_empty() { error } else { error.context(super::printable(&faults)) })
+    }
+
+    pub(super) async fn has_old_form(&self) -> Result<bool> {
+        match self.names.dialect {
+            Dialect::Postgres => postgres::has_old_form(self).await,
+            Dialect::Sqlite => Ok(false),
+        }
+    }
+
+    /// Risks of a working installation.
+    pub(super) async fn warnings(&self) -> Result<Vec<String>> {
+        let mut warnings = match self.names.dialect {
+            Dialect::Postgres => postgres::access::warnings(self).await?,
+            Dialect::Sqlite => Vec::new(),
+        };
+        if self.has_old_form().await? {
+            let text = "the outbox has the form of release 0.1.4, with which a new owner or a dropped outbox makes writes fail; \
+                run `outbox install --upgrade`, which resets all tables";
+            warnings.push(text.to_owned());
+        }
+        Ok(warnings)
+    }
+
+    /// Lines about what only the user can judge.
+    pub(super) async fn notes(&self) -> Result<Vec<String>> {
+        let notes = match self.names.dialect {
+            Dialect::Postgres => postgres::access::grants(self).await?,
+            Dialect::Sqlite => vec![sqlite::SECOND_WRITER.to_owned()],
+        };
+        Ok(notes.iter().map(|it| format!("caution: {it}")).collect())
+    }
+
+    /// A text that changes when another server, or an earlier state of this one, takes over. Empty if there is none.
+    pub(super) async fn timeline(&self) -> Result<String> {
+        match self.names.dialect {
+            Dialect::Postgres => postgres::timeline(self).await,
+            Dialect::Sqlite => Ok(String::new()),
+        }
     }
 
     /// Needs no right for the tables of the application.
-    pub(super) async fn inspect(&self, file: &File) -> Result<Inspection> {
-        let mut found = Inspection::default();
-        if !self.recorded().await?.agrees_with(file) {
+    pub(super) async fn inspect<'a>(&self, file: &'a File) -> Result<Inspection<'a>> {
+        let mut found = Inspection { access: self.access_faults().await?, ..Inspection::default() };
+        if !self.explain(self.recorded().await).await?.agrees_with(file) {
             let path = file.path.display();
             found.problems.push(format!(
                 "{path} is not the installed file; replace it, or run `outbox install`"
@@ -196,31 +210,31 @@ impl Database {
                 found.problems.push(error.to_string());
                 continue;
             }
+            found.stamps.push(Stamp {
+                cause: Cause::Columns,
+                rule: Some(rule),
+                text: table.stamp(),
+            });
             let faults = match self.names.dialect {
-                Dialect::Postgres => {
-                    found.stamps.extend(
-                        postgres::stamp(self, rule).await?.map(|it| (rule.name.clone(), it)),
-                    );
-                    postgres::faults(self, rule).await?
-                }
+                Dialect::Postgres => postgres::inspect_table(self, rule, &mut found).await?,
                 Dialect::Sqlite => sqlite::faults(self, &table).await?,
             };
             found.problems.extend(
                 faults.first().map(|it| format!("table {}: {it}; run `outbox install`", rule.name)),
             );
         }
+        match self.names.dialect {
+            Dialect::Postgres => postgres::inspect_skips(self, &mut found).await?,
+            Dialect::Sqlite => {}
+        }
         Ok(found)
     }
 
     pub(super) async fn is_installed(&self) -> Result<bool> {
-        let base = &self.names.base;
-        let sql = match self.names.dialect {
-            Dialect::Postgres => {
-                format!("SELECT count({})", postgres::relation_id(Some(&self.names.schema), base))
-            }
-            Dialect::Sqlite => format!("SELECT count(*) FROM sqlite_master WHERE name = '{base}'"),
-        };
-        Ok(self.fetch_one(&sql).await?.integer(0) > 0)
+        match self.names.dialect {
+            Dialect::Postgres => postgres::is_installed(self).await,
+            Dialect::Sqlite => sqlite::exists(self, &self.names.base).await,
+        }
     }
 
     pub(super) async fn ensure_installed(&self) -> Result<()> {
@@ -234,23 +248,25 @@ impl Database {
 
     /// Also waits for the transactions that have fired them.
     pub(super) async fn drop_triggers(&self) -> Result<()> {
-        let script = match self.names.dialect {
-            Dialect::Postgres => postgres::drop_triggers(&self.names),
-            Dialect::Sqlite => sqlite::drop_triggers(self).await?,
+        let scripts = match self.names.dialect {
+            Dialect::Postgres => postgres::install::drop_triggers(self).await?,
+            Dialect::Sqlite => vec![sqlite::drop_triggers(self, &[]).await?],
         };
-        self.execute(&script).await.context("cannot drop the triggers")
+        self.migrate(&scripts).await.context("cannot drop the triggers")
+    }
+
+    /// Drops all objects, including the triggers that these rules would get.
+    pub(super) async fn uninstall_script(&self, rules: &[Rule]) -> Result<String> {
+        Ok(match self.names.dialect {
+            Dialect::Postgres => postgres::install::uninstall(&self.names),
+            Dialect::Sqlite => {
+                sqlite::drop_triggers(self, rules).await? + &self.names.drop_tables()
+            }
+        })
     }
 
     /// Also drops triggers that were installed again meanwhile: without the tables, they would make writes fail.
     pub(super) async fn drop_tables(&self) -> Result<()> {
-        let mut script = match self.names.dialect {
-            Dialect::Postgres => postgres::drop_functions(&self.names),
-            Dialect::Sqlite => sqlite::drop_triggers(self).await?,
-        };
-        script.extend(
-            [&self.names.entries, &self.names.templates]
-                .map(|it| format!("DROP TABLE IF EXISTS {it};")),
-        );
-        self.execute(&script).await.context("cannot drop the outbox")
+        self.migrate(&[self.uninstall_script(&[]).await?]).await.context("cannot drop the outbox")
     }
 }

@@ -9,7 +9,10 @@ use anyhow::{Result, ensure};
 use super::database::Database;
 use super::dialect::{Dialect, join, quoted};
 use super::file::{File, Rule};
-use super::schema::{Content, Relation, Table, TableColumn};
+use super::schema::{Content, Relation, Table, TableColumn, Visibility};
+
+pub(super) const SECOND_WRITER: &str = "the relay is a second writer, so your transactions can fail with \"database is locked\" \
+    unless they use WAL mode, a busy timeout and BEGIN IMMEDIATE; the manual of the outbox has the settings for Django";
 
 /// `CREATE TRIGGER` statements, by name.
 type Triggers = BTreeMap<String, String>;
@@ -39,6 +42,8 @@ pub(super) async fn table<'a>(database: &Database, rule: &'a Rule) -> Result<Tab
             name: row.text(0).to_owned(),
             content: content(&declared),
             declared,
+            visibility: Visibility::Value,
+            version: String::new(),
         });
     }
     Ok(Table { relation: Some(Relation::Table), ..table })
@@ -110,6 +115,21 @@ pub(super) async fn faults(database: &Database, table: &Table<'_>) -> Result<Vec
     Ok(differences(&needed_triggers(database, table).await?, &installed_triggers(database).await?))
 }
 
+pub(super) async fn exists(database: &Database, table: &str) -> Result<bool> {
+    let sql = format!("SELECT count(*) FROM sqlite_master WHERE name = '{table}'");
+    Ok(database.fetch_one(&sql).await?.integer(0) > 0)
+}
+
+pub(super) async fn access_faults(database: &Database) -> Result<Vec<String>> {
+    let mut faults = Vec::new();
+    for table in ["outbox", "templates"].map(|it| database.names.plain(it)) {
+        if !exists(database, &table).await? && !installed_triggers(database).await?.is_empty() {
+            faults.push(format!("the table {table} is missing; run `outbox install`"));
+        }
+    }
+    Ok(faults)
+}
+
 /// A migration may have indented the lines.
 fn differences(needed: &Triggers, installed: &Triggers) -> Vec<String> {
     let differences = needed.iter().filter_map(|(name, sql)| match installed.get(name) {
@@ -135,6 +155,10 @@ pub(super) async fn repair(
     file: &File,
     tables: &[Table<'_>],
 ) -> Result<String> {
+    // Entries may have been dropped with the outbox.
+    if !database.is_installed().await? {
+        return install(database, file, tables).await;
+    }
     script(database, file, tables, &installed_triggers(database).await?).await
 }
 
@@ -168,16 +192,30 @@ async fn script(
                 table.rule.templates.iter().map(|it| names.dialect.expression(it, "r"));
             script +=
                 &format!("SELECT {} FROM {} AS r LIMIT 0;\n", join(expressions, ", "), table.sql);
+            // The first installation resets nothing.
+            let was_installed = format!(
+                "EXISTS (SELECT 1 FROM {}) OR EXISTS (SELECT 1 FROM sqlite_master WHERE name IN ('{}'))",
+                names.templates,
+                join(needed.keys(), "', '")
+            );
+            script += &(names.append_reset(table.rule, &was_installed) + "\n");
             script += &drop_all(&needed);
             script.extend(needed.values().map(|sql| format!("{sql};\n")));
-            script += &(names.append_reset(table.rule, &names.was_installed()) + "\n");
         }
     }
     Ok(script + &drop_all(&obsolete) + &names.record_templates(file))
 }
 
-pub(super) async fn drop_triggers(database: &Database) -> Result<String> {
-    Ok(drop_all(&installed_triggers(database).await?))
+/// A script for the installed triggers, and those that these rules would get.
+pub(super) async fn drop_triggers(database: &Database, rules: &[Rule]) -> Result<String> {
+    let mut triggers = installed_triggers(database).await?;
+    for rule in rules {
+        let table = table(database, rule).await?;
+        if table.relation == Some(Relation::Table) {
+            triggers.extend(needed_triggers(database, &table).await?);
+        }
+    }
+    Ok(drop_all(&triggers))
 }
 
 fn drop_all(triggers: &Triggers) -> String {

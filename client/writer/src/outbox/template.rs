@@ -51,8 +51,16 @@ pub(super) struct Placeholder {
 #[derive(Clone, Debug)]
 pub(super) struct Column {
     pub(super) name: String,
-    /// Written as `${id:uuid}`: in lower case, with hyphens.
-    pub(super) is_uuid: bool,
+    pub(super) format: Format,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    Plain,
+    /// `${id:uuid}`: in lower case, with hyphens.
+    Uuid,
+    /// `${email:lower}`
+    Lower,
 }
 
 impl Template {
@@ -85,6 +93,10 @@ impl Template {
         self.placeholders.iter().flat_map(|it| &it.columns)
     }
 
+    pub(super) fn literals(&self) -> impl Iterator<Item = &String> {
+        [&self.start].into_iter().chain(self.placeholders.iter().map(|it| &it.suffix))
+    }
+
     /// Returns true if a name has all literal parts, in their places.
     pub(super) fn matches(&self, name: &[u8]) -> bool {
         let Some(mut rest) = name.strip_prefix(self.start.as_bytes()) else { return false };
@@ -101,13 +113,14 @@ impl Template {
 
 impl Column {
     fn parse(text: &str) -> Result<Self> {
-        match split_unquoted(text, ':')[..] {
-            [name] => Ok(Self { name: parse_name(name)?, is_uuid: false }),
-            [name, format] if format.trim() == "uuid" => {
-                Ok(Self { name: parse_name(name)?, is_uuid: true })
-            }
-            _ => bail!("{text:?} has an unknown format; the only one is :uuid"),
-        }
+        let parts = split_unquoted(text, ':');
+        let format = match parts[1..] {
+            [] => Format::Plain,
+            [format] if format.trim() == "uuid" => Format::Uuid,
+            [format] if format.trim() == "lower" => Format::Lower,
+            _ => bail!("{text:?} has an unknown format; there are only :uuid and :lower"),
+        };
+        Ok(Self { name: parse_name(parts[0])?, format })
     }
 }
 

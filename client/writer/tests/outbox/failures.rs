@@ -99,3 +99,44 @@ fn an_installation_yields_to_a_transaction_and_a_wider_key_causes_no_resets() {
     assert_eq!(site.count(&format!("{OUTBOX} WHERE name IN ('part:2', 'part:3')")), 3);
     assert_eq!(site.count(&format!("{OUTBOX} WHERE name = 'part:'")), 0);
 }
+
+#[test]
+fn polls_skip_deleted_entries_but_no_late_commit_and_no_repeated_id() {
+    let site = Site::postgres();
+    site.sql("CREATE TABLE posts (id integer)");
+    site.install(BY_ID);
+    site.sql(&insert_posts(1, 200));
+    let _snapshot = site.session("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT txid_current();");
+    drop(site.session("ALTER SYSTEM SET log_statement = 'all'; SELECT pg_reload_conf();"));
+    let wait_for_floor = |id: u32| {
+        let poll = format!("WHERE id > {id} AND NOT");
+        wait_until(&poll, TIMEOUT, || site.postgres_log().contains(&poll));
+    };
+    let _relay = site.relay();
+    wait_for_floor(200);
+    let mut late = site.session("BEGIN; INSERT INTO posts VALUES (0);");
+    site.check(&insert_posts(1, 200), &["post:1"], &["post:0"]);
+    let checks_count = || site.postgres_log().matches("FROM pg_locks").count();
+    let before = checks_count();
+    wait_until("the floor could have risen", TIMEOUT, || checks_count() > before + 2);
+    assert!(!site.postgres_log().contains("id > 401"));
+    send(&mut late, "COMMIT;");
+    site.wait_until_removed("post:0");
+    wait_for_floor(401);
+
+    // As from a publisher: one id twice, of which the older entry commits during the deletion of the newer.
+    let entry = |key: &str, age: &str| {
+        format!(
+            "INSERT INTO {OUTBOX} OVERRIDING SYSTEM VALUE SELECT 7, id, now() - interval '{age}', '{key}'
+            FROM scatterhoard_templates_cache WHERE kind = 'key';"
+        )
+    };
+    site.check(&entry("post:1", "0"), &["post:1"], &["post:2"]);
+    site.cache(&["post:1"]);
+    let lock = format!("BEGIN; LOCK TABLE {OUTBOX} IN SHARE MODE;");
+    send(&mut late, &[entry("post:1", "0"), lock, entry("post:2", "20 s")].concat());
+    site.wait_until_removed("post:1");
+    send(&mut late, "COMMIT;");
+    site.wait_until_removed("post:2");
+    site.check(&format!("TRUNCATE {OUTBOX} RESTART IDENTITY; DELETE FROM posts"), &["post:1"], &[]);
+}

@@ -22,6 +22,8 @@ fn an_invalid_file_names_its_fault_and_installs_nothing() {
             ("'post:'", "'post:*'", "does not cover"),
             ("'post:'", "'post:${id}'", "cannot have a column"),
             ("reset", "#", "needs a reset"),
+            ("[tables", "reset_after = ['skips']\n[tables", "`columns`, `failover`, `recovery`"),
+            ("[tables", "repeat_after_ms = 30001\n[tables", "at most 30000"),
             ("keys", "key", "unknown field `key`"),
         ] {
             site.write_file(&BY_ID.replace(from, to));
@@ -93,5 +95,45 @@ fn uninstall_relays_the_last_entries_and_leaves_nothing() {
             assert_eq!(site.count(&format!("{objects} WHERE name LIKE 'scatterhoard%'")), 0);
         }
         site.succeeds("uninstall");
+        let scripts = ["install --print", "uninstall --print"].map(|it| site.succeeds(it));
+        scripts.iter().for_each(|it| site.sql(it));
+        site.sql("UPDATE posts SET likes = 3");
+        site.fails("status", "not installed");
+    }
+}
+
+#[test]
+fn templates_that_would_miss_their_values_get_a_warning() {
+    for site in Site::both() {
+        if site.postgres.is_some() {
+            site.sql(
+                "CREATE EXTENSION citext; CREATE TABLE users (id integer, name text, mail citext);
+                CREATE MATERIALIZED VIEW posts AS TABLE users",
+            );
+            site.write_file(BY_ID);
+            site.fails("install", "after each refresh");
+        } else {
+            site.sql("CREATE TABLE users (id integer, name text, mail text COLLATE NOCASE)");
+        }
+        let file = |keys: &str| {
+            format!("[tables.users]\nkeys = ['{keys}']\nreset.prefixes = ['user', ':', 'django:']")
+        };
+        for (key, warning) in [
+            ("user:${id}:*", "wildcard"),
+            ("user:${id}:{name}", "a column is written as"),
+            ("user-${id}", "name of its cache"),
+            (":1:user-${id}", "name of its cache"),
+            ("user:${mail}", "use ${mail:lower}"),
+        ] {
+            site.write_file(&file(key));
+            site.warns("install --print", warning);
+        }
+        let output =
+            site.install(&file("user:${mail:lower}', 'user:{${name}}', 'django::1:u-${id}"));
+        assert!(!output.contains("warning"), "{output}");
+        let _relay = site.relay();
+        for sql in ["INSERT INTO users VALUES (1, 'A', 'Ada@X')", "UPDATE users SET id = 1"] {
+            site.check(sql, &["user:ada@x", "user:{A}"], &["user:Ada@X"]);
+        }
     }
 }

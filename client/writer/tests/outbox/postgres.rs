@@ -14,7 +14,7 @@ fn bulk_statements_and_changed_columns_invalidate_and_never_fail() {
     let script =
         print.args(["outbox", "install", "--print"]).arg(site.file()).output().unwrap().stdout;
     let script = String::from_utf8(script).unwrap();
-    assert!(!script.contains(['%', '?']) && !script.contains("${"), "{script}");
+    assert!(!script.contains(['%', '?', '\\']) && !script.contains("${"), "{script}");
     let mut session = site.session(&script);
     site.succeeds("status");
     site.sql(&insert_posts(1, 100_001));

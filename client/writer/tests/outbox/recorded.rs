@@ -1,9 +1,10 @@
 //! Outboxes that release 0.1.4 has installed, with pending entries. The script `record` beside them has their history.
 
-use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs, thread};
 
-use crate::site::{Site, wait_for_page};
+use crate::site::{BY_ID, OUTBOX, POSTS, Site, WRITER, wait_for_page};
 
 const ODD: &str = r"é's %?;\$ :xa0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
 const PAIR: &str = "pair:a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
@@ -66,16 +67,72 @@ fn an_outbox_of_0_1_4_works_without_a_new_installation() {
     }
 }
 
-/// It may replace triggers, and so reset fresh values.
 #[test]
 fn an_installation_over_an_outbox_of_0_1_4_keeps_its_entries() {
     for site in Site::both().map(restore) {
+        let count = site.count(OUTBOX);
         site.succeeds("install");
+        assert_eq!(site.count(OUTBOX), count, "it resets nothing");
+        if site.postgres.is_some() {
+            upgrade_under_load(&site);
+        }
         let _relay = site.relay();
         site.wait_until_relayed();
         assert_eq!(site.cached(&stale(&site)), [""; 0], "{}", site.url);
         site.succeeds("status");
         check_writes(&site);
+    }
+}
+
+fn upgrade_under_load(site: &Site) {
+    let changed = "pg_trigger JOIN pg_proc f ON f.oid = tgfoid WHERE tgqual IS NOT NULL OR prosrc LIKE '%skips%'";
+    assert_eq!(site.count(changed), 0);
+    site.warns("install", "install --upgrade");
+    thread::scope(|scope| {
+        let upgrade = scope.spawn(|| site.succeeds("install --upgrade"));
+        let mut count = 0;
+        while !upgrade.is_finished() {
+            site.sql("INSERT INTO users VALUES (77); SELECT pg_sleep(0.02); INSERT INTO notes VALUES ('77')");
+            count += 2;
+        }
+        assert!(upgrade.join().expect("it works").contains("resets table notes: prefix note:\n"));
+        assert_eq!(site.count(&format!("{OUTBOX} WHERE name LIKE '%:77'")), count);
+    });
+    site.refuses(&format!("DROP TABLE {OUTBOX}"), "depend on it");
+    let count = site.count(OUTBOX);
+    assert!(!site.succeeds("install --upgrade").contains("resets"));
+    assert_eq!(site.count(OUTBOX), count);
+}
+
+/// `hoard-writer` of 0.1.4, which is built first if it is missing.
+fn released_writer() -> PathBuf {
+    let build = || {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/release-binary");
+        let output =
+            Command::new(script).args(["e2645dc0", "hoard-writer"]).output().expect("it runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8_lossy(&output.stdout).trim_end().into()
+    };
+    env::var_os("HOARD_RELEASED_WRITER_BIN").map_or_else(build, PathBuf::from)
+}
+
+#[test]
+fn the_released_writer_relays_and_removes_an_upgraded_outbox() {
+    let released = released_writer();
+    for mut site in Site::both() {
+        site.sql(POSTS);
+        site.program.clone_from(&released);
+        site.install(BY_ID);
+        let relay = site.relay();
+        site.program = WRITER.into();
+        site.sql(&site.succeeds("install --upgrade --print"));
+        site.program.clone_from(&released);
+        site.check("UPDATE posts SET likes = 1", &["post:1"], &["jobs"]);
+        site.succeeds("status");
+        wait_for_page(&relay, "/ready", 200, "ok");
+        wait_for_page(&relay, "/metrics", 200, "discarded_total{outbox=\"cache\"} 0\n");
+        site.succeeds("uninstall");
+        assert_uninstalled(&site);
     }
 }
 

@@ -23,7 +23,12 @@ pub(crate) const POSTS: &str =
 pub(crate) const BY_ID: &str =
     "[tables.posts]\nkeys = ['post:${id}']\nreset.prefixes = ['post:']\n";
 
+pub(crate) fn hoard_program() -> PathBuf {
+    env::var_os("HOARD_BIN").map_or(Path::new(WRITER).with_file_name("hoard"), PathBuf::from)
+}
+
 pub(crate) struct Site {
+    pub(crate) program: PathBuf,
     pub(crate) node: Server,
     /// The URL for the program.
     pub(crate) url: String,
@@ -48,22 +53,31 @@ impl Site {
 
     fn start(postgres: Option<Postgres>) -> Self {
         let ports = PortBlock::reserve();
-        let program = env::var_os("HOARD_BIN")
-            .map_or(Path::new(WRITER).with_file_name("hoard"), PathBuf::from);
         let mut node = Server::temporary(&env::temp_dir(), ports.ports(0)).expect("a directory");
-        node.start(hoard::command(&program, node.ports))
+        node.start(hoard::command(&hoard_program(), node.ports))
             .expect("hoard is built, or HOARD_BIN names it");
         wait_ready([&mut node], hoard::check_ready).expect("the node starts");
         let file = format!("sqlite://{}/app.db?mode=rwc", node.home().display());
         let url = postgres.as_ref().map_or(file, Postgres::url);
         let runtime = Runtime::new().expect("a runtime");
         let sql = runtime.block_on(PlainSql::connect(&url, SqlOptions::new())).expect("connected");
-        Self { node, url, sql, runtime, postgres, ports }
+        Self { program: WRITER.into(), node, url, sql, runtime, postgres, ports }
     }
 
     #[track_caller]
     pub(crate) fn sql(&self, sql: &str) {
         self.runtime.block_on(self.sql.execute(sql)).expect(sql);
+    }
+
+    #[track_caller]
+    pub(crate) fn refuses(&self, sql: &str, cause: &str) {
+        let error = self.runtime.block_on(self.sql.execute(sql)).expect_err(sql).to_string();
+        assert!(error.contains(cause), "no {cause:?} in {error}");
+    }
+
+    /// Selects the role of later programs and sessions.
+    pub(crate) fn log_in(&mut self, role: &str) {
+        self.url = format!("postgres://{role}@{}", self.url.split_once('@').expect("a role").1);
     }
 
     pub(crate) fn count(&self, from: &str) -> i64 {
@@ -83,6 +97,14 @@ impl Site {
         session
     }
 
+    pub(crate) fn postgres_folder(&self) -> &Path {
+        self.url.rsplit_once("host=").expect("a socket").1.as_ref()
+    }
+
+    pub(crate) fn postgres_log(&self) -> String {
+        fs::read_to_string(self.postgres_folder().with_file_name("log")).expect("readable")
+    }
+
     pub(crate) fn file(&self) -> PathBuf {
         self.node.home().join("outbox.toml")
     }
@@ -100,13 +122,18 @@ impl Site {
     /// `NODE` in the line stands for the address of the node.
     fn command(&self, line: &str) -> Command {
         let line = line.replace("NODE", &self.node.ports.listen().to_string());
-        let mut command = scatterhoard_launch::command(WRITER.as_ref());
+        let mut command = scatterhoard_launch::command(&self.program);
         command
             .args(line.split_whitespace())
             .args(["--database", &self.url])
             .current_dir(self.node.home());
         command.env("HOARD_WRITER_OUTBOX", self.file());
         command
+    }
+
+    pub(crate) fn spawn(&self, line: &str) -> Process {
+        Process::spawn(self.command(&format!("outbox {line}")).stdout(Stdio::null()))
+            .expect("started")
     }
 
     fn output(&self, line: &str) -> Output {
@@ -122,10 +149,20 @@ impl Site {
 
     #[track_caller]
     pub(crate) fn fails(&self, line: &str, cause: &str) {
+        self.reports(line, 1, cause);
+    }
+
+    #[track_caller]
+    pub(crate) fn warns(&self, line: &str, cause: &str) {
+        self.reports(line, 0, cause);
+    }
+
+    #[track_caller]
+    fn reports(&self, line: &str, code: i32, cause: &str) {
         let output = self.output(line);
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(
-            output.status.code() == Some(1) && error.contains(cause),
+            output.status.code() == Some(code) && error.contains(cause),
             "no {cause:?} in {error}"
         );
     }
@@ -205,6 +242,11 @@ pub(crate) fn wait_for_page(writer: &Server, path: &str, status: u16, text: &str
         Ok(())
     });
     found.expect(text);
+}
+
+#[track_caller]
+pub(crate) fn wait_for_log(writer: &Server, text: &str) {
+    wait_until(text, TIMEOUT, || writer.log().contains(text));
 }
 
 /// Inserts posts with these ids.

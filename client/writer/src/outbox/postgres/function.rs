@@ -3,13 +3,20 @@
 //! It collects the names in an array, with a row for each old and new row, and a column for each template. Any error there,
 //! such as a missing column, gives a reset. It appends outside of the block that catches errors: a subtransaction that writes
 //! takes a transaction id, and more than 64 of them slow down all sessions.
+//!
+//! So that block ends with a check that the append will work. If it would not, the function counts a skipped append, and lets
+//! the write pass. The count outlasts any repair, so a reset follows. Where it cannot count, the write fails.
 
 use std::collections::BTreeSet;
 
+use super::access::{CURRENT_ROLE, INSERT, policies_allow};
 use crate::outbox::backlog::{KEYS_COUNT_MAX, TAGS_COUNT_MAX};
 use crate::outbox::dialect::{Names, join, quoted};
 use crate::outbox::file::Rule;
 use crate::outbox::template::{Kind, Template};
+
+/// A condition for a row of `pg_proc`: unlike that of release 0.1.4, the function checks before it appends.
+pub(super) const IS_GUARDED: &str = "strpos(prosrc, 'row_security_active') > 0";
 
 /// It changes with the rule, so the name of a trigger shows if it is current.
 pub(super) fn name(names: &Names, rule: &Rule) -> String {
@@ -26,7 +33,7 @@ pub(super) fn body(names: &Names, rule: &Rule) -> String {
     };
     // One row with unchanged names needs no search for duplicates.
     format!(
-        "DECLARE names text[]; one record; {lists}
+        "DECLARE names text[]; one record; skips bigint; {lists}
 BEGIN
   {shortcut}
   BEGIN
@@ -41,9 +48,11 @@ BEGIN
     ELSIF TG_OP = 'DELETE' THEN
       names := ARRAY(SELECT {row} FROM old_rows r LIMIT {limit});
     END IF;
+    {check}
   EXCEPTION WHEN OTHERS THEN
     names := NULL;
     {replanned}
+    {skip}
   END;
   IF (names[1:1] = names[2:3] OR array_length(names, 1) = 1) AND num_nulls({firsts}) = 0 THEN
     {append} VALUES {single};
@@ -59,6 +68,8 @@ END",
         lists = join(numbered().map(|(_, at)| format!("list{at} text[];")), " "),
         shortcut = update_of_one_row(names, rule),
         replanned = with_new_plan(names, &of("r")),
+        check = check_append(names),
+        skip = skip_unless_allowed(names),
         old = of("OLD"),
         new = of("NEW"),
         row = of("r"),
@@ -69,6 +80,51 @@ END",
         single = join(numbered().map(|(it, at)| format!("({}, names[1][{at}])", it.id.0)), ", "),
         several = append_distinct(names, rule),
         reset = names.append_reset(rule, "true"),
+    )
+}
+
+/// Raises an error if an append would. The lock comes first: it waits for a migration of the outbox, and excludes the next.
+fn check_append(names: &Names) -> String {
+    let entries = names.dialect.literal(&names.entries);
+    format!(
+        "LOCK TABLE ONLY {} IN ROW EXCLUSIVE MODE;
+    IF NOT {} THEN
+      {} SELECT 0, '' WHERE false;
+      IF row_security_active({entries}) AND NOT {} THEN RAISE 'row-level security applies'; END IF;
+    END IF;",
+        names.entries,
+        is_plainly_allowed(names),
+        names.append(),
+        policies_allow(&format!("{entries}::regclass"), CURRENT_ROLE, INSERT)
+    )
+}
+
+fn is_plainly_allowed(names: &Names) -> String {
+    let id = names.dialect.literal(&names.entries) + "::regclass";
+    format!("(has_table_privilege({id}, 'INSERT') AND NOT row_security_active({id}))")
+}
+
+/// Counts and returns if the check fails. It finds the counter by the dependencies on the outbox, which needs
+/// neither its name nor a right for its schema.
+fn skip_unless_allowed(names: &Names) -> String {
+    format!(
+        "BEGIN
+    {}
+    EXCEPTION WHEN OTHERS THEN
+      SELECT nextval(c.oid) INTO skips FROM pg_trigger t JOIN pg_depend d ON classid = t.tableoid AND objid = t.oid
+        JOIN pg_depend owned USING (refclassid, refobjid) JOIN pg_class c ON c.oid = owned.objid
+        WHERE tgname = TG_NAME AND d.deptype = 'n' AND owned.deptype = 'a'
+        AND tgrelid = ANY (ARRAY(SELECT pg_partition_ancestors(TG_RELID)::oid) || TG_RELID)
+        AND CASE relkind WHEN 'S' THEN has_sequence_privilege(c.oid, 'USAGE') END;
+      IF NOT FOUND THEN RAISE; END IF;
+      IF skips < 100 OR mod(skips, 1000) = 0 THEN
+        RAISE WARNING USING MESSAGE = 'cached values stay old, because a trigger cannot append to {}: ' || SQLERRM,
+          HINT = 'Run hoard-writer outbox status.';
+      END IF;
+      RETURN NULL;
+    END;",
+        check_append(names),
+        names.base
     )
 }
 
@@ -85,7 +141,8 @@ fn update_of_one_row(names: &Names, rule: &Rule) -> String {
         "IF TG_NAME = '{function}_update' THEN
     BEGIN
       SELECT {texts}1 INTO STRICT one FROM old_rows r;
-      PERFORM FROM new_rows r WHERE true{unchanged};
+      LOCK TABLE ONLY {entries} IN ROW EXCLUSIVE MODE;
+      PERFORM FROM new_rows r WHERE {is_allowed}{unchanged};
     EXCEPTION WHEN OTHERS THEN
       FOUND := false;
     END;
@@ -95,6 +152,8 @@ fn update_of_one_row(names: &Names, rule: &Rule) -> String {
     END IF;
   END IF;",
         function = name(names, rule),
+        entries = names.entries,
+        is_allowed = is_plainly_allowed(names),
         texts = join(columns.iter().map(|it| format!("r.{it}::text COLLATE \"C\" AS {it}, ")), ""),
         unchanged = join(
             columns.iter().map(|it| format!(" AND r.{it}::text COLLATE \"C\" = one.{it}")),

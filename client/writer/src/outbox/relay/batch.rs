@@ -1,10 +1,10 @@
 //! Decides what each entry of a batch needs, and which entries are done. Pure.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use crate::outbox::entries::{Entry, Recorded};
 use crate::outbox::file::File;
-use crate::outbox::template::Kind;
+use crate::outbox::template::{Kind, TemplateId};
 
 type Target<'a> = (Kind, &'a [u8]);
 
@@ -14,6 +14,8 @@ pub(super) struct Batch<'a> {
     accepted: Vec<(&'a Entry, Vec<Target<'a>>)>,
     pub(super) discarded: Vec<&'a Entry>,
     pub(super) acknowledged: HashSet<Target<'a>>,
+    /// The keys that existed.
+    pub(super) found: HashSet<&'a [u8]>,
 }
 
 impl<'a> Batch<'a> {
@@ -59,4 +61,15 @@ impl<'a> Batch<'a> {
         let done = self.accepted.iter().filter(|(_, targets)| self.are_done(targets));
         done.map(|(entry, _)| *entry).collect()
     }
+}
+
+/// The distinct names of each template.
+pub(super) fn names_by_template<'a>(
+    entries: &[&'a Entry],
+) -> BTreeMap<TemplateId, HashSet<&'a [u8]>> {
+    let mut names = BTreeMap::<_, HashSet<_>>::new();
+    for entry in entries {
+        names.entry(entry.template).or_default().extend(entry.name.as_deref());
+    }
+    names
 }

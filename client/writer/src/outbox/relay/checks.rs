@@ -1,16 +1,21 @@
 //! Watches the lag, the cluster and the triggers. Each has its own loop, so that one that hangs does not hide the others.
 
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use scatterhoard_client::{Command, Error};
 use tokio::time::{Instant, sleep};
-use tracing::warn;
+use tracing::info;
 
-use super::Relay;
+use super::{Relay, has_passed};
+use crate::describe;
+use crate::outbox::generations::Generations;
 use crate::outbox::health::Problem;
 use crate::outbox::invalidation;
+use crate::outbox::stamp::{Cause, Stamp};
 
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -19,11 +24,29 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const INSPECTION_PAUSE_FACTOR: u32 = 20;
 const INSPECTION_PAUSE_MAX: Duration = Duration::from_secs(15);
 
+/// On the cluster port, a node reports only its own partitions, and probes go to the nodes in turn. Larger clusters take
+/// several checks.
+const PROBES_PER_CHECK: usize = 16;
+
+/// Servers log each refused request.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(600);
+
+/// The state of the requests that a server may refuse without harm for the entries.
+#[derive(Default)]
+pub(super) struct Probes {
+    generations: Cell<Generations>,
+    generations_due: Cell<Option<Instant>>,
+    timeline_due: Cell<Option<Instant>>,
+}
+
 impl Relay {
     pub(super) async fn watch_lag(&self) -> Infallible {
         loop {
-            let measured = self.database.lag().await.map(|lag| self.health.record_lag(lag));
-            self.health.record(Problem::Database, measured);
+            let measured = self.floor.advance(&self.database).await;
+            match self.health.record(Problem::Database, measured) {
+                Some(lag) => self.health.record_lag(lag),
+                None => self.floor.clear(),
+            }
             sleep(LAG_INTERVAL).await;
         }
     }
@@ -31,7 +54,7 @@ impl Relay {
     pub(super) async fn watch_cluster(&self) -> Infallible {
         loop {
             sleep(CHECK_INTERVAL).await;
-            self.health.record(Problem::Cluster, invalidation::probe(&self.cluster).await);
+            self.health.record(Problem::Cluster, self.check_cluster().await);
         }
     }
 
@@ -48,7 +71,7 @@ impl Relay {
         }
     }
 
-    /// Also resets the tables whose rows may have changed without a trigger since the last check.
+    /// Also takes the stamps of the database.
     pub(super) async fn check_triggers(&self) -> Result<()> {
         let file = self.file();
         let found = self.database.inspect(&file).await?;
@@ -56,17 +79,67 @@ impl Relay {
             return Ok(());
         }
         self.health.record(Problem::Triggers, ensure_none(&found.problems));
-        for rule in &file.rules {
-            let Some(stamp) = found.stamps.get(&rule.name) else { continue };
-            // An edited rule has other triggers, and its installation has reset it.
-            let ids: Vec<_> = rule.all_templates().map(|it| it.id).collect();
-            if self.stamps.borrow().get(&ids).is_some_and(|it| it != stamp) {
-                invalidation::reset(&self.cluster, rule).await?;
-                warn!(table = rule.name, "reset, because its triggers or partitions have changed");
+        self.health.record(Problem::Access, ensure_none(&found.access));
+        found.warnings.iter().for_each(|it| self.health.warn(it));
+        for stamp in found.stamps {
+            self.observe(&file, stamp).await?;
+        }
+        if has_passed(self.probes.timeline_due.get()) {
+            match self.database.timeline().await {
+                Ok(text) if text.is_empty() => {}
+                Ok(text) => {
+                    self.observe(&file, Stamp { cause: Cause::Failover, rule: None, text }).await?
+                }
+                Err(error) => {
+                    // Only a server that answers other queries has refused this one.
+                    self.database.is_installed().await?;
+                    self.record_refusal(
+                        Cause::Failover,
+                        &self.probes.timeline_due,
+                        &describe(&error),
+                    );
+                }
             }
-            self.stamps.borrow_mut().insert(ids, stamp.clone());
         }
         Ok(())
+    }
+
+    /// Also takes the stamp of the cluster.
+    pub(super) async fn check_cluster(&self) -> Result<()> {
+        invalidation::probe(&self.cluster).await?;
+        if !has_passed(self.probes.generations_due.get()) {
+            return Ok(());
+        }
+        let mut generations = self.probes.generations.take();
+        for _ in 0..PROBES_PER_CHECK {
+            match self.cluster.run(Command::read("HOARD.PROBE")).await {
+                Ok(reply) => generations.add(reply),
+                Err(Error::Refused { code, .. }) if code == "ERR" || code == "NOPERM" => {
+                    let reason = format!("{code} for HOARD.PROBE; the user needs +hoard.probe");
+                    self.record_refusal(Cause::Recovery, &self.probes.generations_due, &reason);
+                    break;
+                }
+                // Another node has just answered.
+                Err(_) => break,
+            }
+            if generations.is_complete() {
+                let stamp =
+                    Stamp { cause: Cause::Recovery, rule: None, text: generations.to_string() };
+                return self.observe(&self.file(), stamp).await;
+            }
+        }
+        self.probes.generations.set(generations);
+        Ok(())
+    }
+
+    fn record_refusal(&self, cause: Cause, due: &Cell<Option<Instant>>, reason: &str) {
+        let text = format!("this relay cannot notice a {}: {reason}", cause.name());
+        let is_first = due.replace(Some(Instant::now() + REFUSAL_PAUSE)).is_none();
+        if cause.resets(&self.file()) {
+            self.health.warn(&text);
+        } else if is_first {
+            info!("{text}");
+        }
     }
 }
 
