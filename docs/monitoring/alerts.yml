@@ -276,10 +276,31 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'The triggers of outbox {{ $labels.outbox }} do not match its file'
+          summary: 'The triggers of outbox {{ $labels.outbox }} do not match its file, or entries are skipped or hidden'
           description: >-
             Changes of rows may leave old values in caches. For the tables and the remedy, run: hoard-writer outbox
             status FILE --database URL
+
+      - alert: HoardOutboxResetNeeded
+        expr: max by (job, outbox, cause) (increase(scatterhoard_outbox_resets_omitted_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: 'The values of outbox {{ $labels.outbox }} may be old, after the event "{{ $labels.cause }}"'
+          description: >-
+            This alert ends after an hour, also without a reset. Add the event to reset_after, and run: hoard-writer
+            outbox reset FILE --database URL
+
+      - alert: HoardOutboxKeysNotFound
+        expr: >-
+          sum by (job, outbox, template) (increase(scatterhoard_outbox_keys_total[6h])) > 1000
+          unless sum by (job, outbox, template) (increase(scatterhoard_outbox_keys_found_total[6h])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'No invalidated key of {{ $labels.template }} has existed in outbox {{ $labels.outbox }}'
+          description: >-
+            If these rows are cached, their values stay old. Compare the database number of the relay, and the prefix and
+            version of the template, with those of the application.
 
       - alert: HoardCertificateExpiresSoon
         expr: hoard_tls_certificate_expiry_timestamp_seconds - time() > 0 < 14 * 86400

@@ -298,6 +298,12 @@ tests:
       - {series: 'scatterhoard_outbox_installed{outbox="good"}', values: '1x20'}
       - {series: 'scatterhoard_outbox_lag_seconds{outbox="slow"}', values: '0x10 60+60x9'}
       - {series: 'scatterhoard_outbox_lag_seconds{outbox="dead"}', values: '0x10 stale'}
+      - {series: 'scatterhoard_outbox_resets_omitted_total{outbox="good"}', values: '0x20'}
+      - {series: 'scatterhoard_outbox_resets_omitted_total{outbox="migrated"}', values: '0x10 1x9'}
+      - {series: 'scatterhoard_outbox_keys_total{outbox="good"}', values: '0+100x20'}
+      - {series: 'scatterhoard_outbox_keys_found_total{outbox="good"}', values: '0+1x20'}
+      - {series: 'scatterhoard_outbox_keys_total{outbox="misspelled"}', values: '0+100x20'}
+      - {series: 'scatterhoard_outbox_keys_found_total{outbox="misspelled"}', values: '0x20'}
       - {series: 'scatterhoard_outbox_installed{outbox="rebuilt"}', values: '1x10 0x9'}
     promql_expr_test:
       - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 9m, exp_samples: []}
@@ -305,5 +311,7 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: '{alertname="HoardOutboxDelayed", outbox="slow"}', value: 1}
+          - {labels: '{alertname="HoardOutboxKeysNotFound", outbox="misspelled"}', value: 1}
+          - {labels: '{alertname="HoardOutboxResetNeeded", outbox="migrated"}', value: 1}
           - {labels: '{alertname="HoardOutboxRelayMissing", outbox="dead"}', value: 1}
           - {labels: '{alertname="HoardOutboxTriggersMissing", outbox="rebuilt"}', value: 1}
