@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { channel } from "node:diagnostics_channel";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
@@ -307,6 +308,50 @@ test("a miss renders a page that the build has not found", async () => {
     for (const path of ["/index", "/index/index/a", "/de/ü"]) assert.equal((await get(path))?.lastModified, -1, path);
     assert.equal(await get("/other"), null);
   }
+});
+
+/** Returns a function that requests a page which the build has not found. */
+function buildWithDraft() {
+  const { serverDistDir } = buildWith({ "../prerender-manifest.json": '{ "notFoundRoutes": ["/draft"] }' });
+  stampBuild(serverDistDir);
+  return async (headers = {}) => {
+    const handler = new Handler({ serverDistDir, _requestHeaders: headers });
+    const hit = await handler.get("/draft", { kind: "PAGES" });
+    return {
+      answer: hit.lastModified === -1 ? "render" : hit.cacheControl?.revalidate === 1 ? "stale 404" : "404",
+      fail: () =>
+        channel("http.server.response.finish").publish({ request: { headers }, response: { statusCode: 500 } }),
+      async storeAndEvict(value) {
+        await handler.set("/draft", value, LIFE);
+        await node.ask("DEL", ...(await node.ask("KEYS", "next:page:*")));
+      },
+    };
+  };
+}
+
+test("the 404 of a build needs no render while an older journal shows no publication", async () => {
+  for (const headers of [{}, { "x-prerender-revalidate": "1" }]) {
+    const visit = buildWithDraft();
+    await node.ask("FLUSHDB");
+    await node.ask("ZADD", "next:journal", 1, randomUUID());
+    await (await visit()).storeAndEvict(null);
+    assert.equal((await visit()).answer, "404");
+    await (await visit(headers)).storeAndEvict(pageOf("published"));
+    assert.equal((await visit()).answer, "render");
+    await node.ask("FLUSHDB");
+    assert.equal((await visit()).answer, "render");
+  }
+});
+
+test("after a failed render, the 404 of a build is served until a render finds the page", async () => {
+  const visit = buildWithDraft();
+  await node.ask("FLUSHDB");
+  (await visit()).fail();
+  await (await visit()).storeAndEvict(null);
+  assert.equal((await visit()).answer, "stale 404");
+  await (await visit()).storeAndEvict(pageOf("published"));
+  await node.ask("FLUSHDB");
+  assert.equal((await visit()).answer, "render");
 });
 
 test("the props of pages and redirects come back as their JSON", async () => {

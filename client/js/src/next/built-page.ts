@@ -3,13 +3,16 @@
  *
  * It counts as an entry that began with the build. The key of a later render can be evicted, so the journal records
  * that the built page was replaced.
+ *
+ * Without the option, only a 404 may answer: if the journal proves that the page was not published, or else as a stale
+ * entry after a failed render.
  */
 import { messageOf } from "../log.js";
 import { Build, type HandlerContext } from "./build.js";
 import type { Entries, Found } from "./entries.js";
 import { isEnabled } from "./environment.js";
 import { onFailure } from "./failures.js";
-import { type Content, type Hit, tagsOf } from "./values.js";
+import { type Content, type Hit, type Value, tagsOf } from "./values.js";
 
 const OPTION = "SCATTERHOARD_BUILT_PAGES";
 
@@ -29,7 +32,10 @@ export class BuiltPage {
   async find(renderedUs = 0): Promise<Found<Content> | undefined> {
     const { journal } = this.entries;
     const { beganUs, failedKeys } = this.build;
-    if (!isEnabled(OPTION) || renderedUs > beganUs) return undefined;
+    const isNotFound = this.build.isNotFound(this.key);
+    const isTrusted = isEnabled(OPTION) || (isNotFound && journal.isCompleteSince(beganUs));
+    const hasFailed = failedKeys.has(this.key);
+    if (!(isTrusted || (isNotFound && hasFailed)) || renderedUs > beganUs) return undefined;
     const page = await this.read();
     if (!page) return undefined;
     const { lastModified, ...content } = page;
@@ -37,14 +43,17 @@ export class BuiltPage {
     const position = journal.positionOfBuild(beganUs);
     const validity = position ? journal.knownValidityOf(position, [...tags, this.tag]) : "expired";
     // A process that has never read the journal knows no invalidation, so the page is only its last resort.
-    if (validity === "expired" || !(journal.mirror.isComplete || failedKeys.has(this.key))) return undefined;
+    if (validity === "expired" || !(journal.mirror.isComplete || hasFailed)) return undefined;
     const modifiedUs = journal.clock.toServer(lastModified);
-    return { content, tags, position, beganUs, modifiedUs, isStale: validity === "stale" };
+    return { content, tags, position, beganUs, modifiedUs, isStale: validity === "stale" || !isTrusted };
   }
 
   /** Records a new render. One on demand counts without the option too, because other instances may have it. */
-  async replace({ isOnDemand }: { isOnDemand: boolean }): Promise<void> {
+  async replace(value: Value, { isOnDemand }: { isOnDemand: boolean }): Promise<void> {
+    // Next.js also stores the 404 again after a failed render. Only one on demand concerns other builds.
+    if (!value && !isOnDemand && this.build.isNotFound(this.key)) return;
     if (await (isOnDemand ? this.read() : this.find())) await this.entries.journal.invalidate([this.tag], 0);
+    this.build.failedKeys.delete(this.key);
   }
 
   /** Must be called when Next.js is about to render the page. */

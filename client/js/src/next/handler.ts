@@ -73,7 +73,7 @@ export class Handler {
       const isRendered = isPage && !(value && this.#returned.has(value));
       const version = { digest: isPage ? this.#build.digest : "", replacesAll: isRendered && isOnDemand };
       const write = async () => {
-        if (isRendered) await this.#builtPages.get(key)?.replace({ isOnDemand });
+        if (isRendered) await this.#builtPages.get(key)?.replace(value, { isOnDemand });
         return entries.write(name, entry, cacheControl?.expire, version);
       };
       const isStored = await entries.announce(name, traced("EVAL", [name], write));

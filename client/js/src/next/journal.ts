@@ -71,6 +71,11 @@ export class Journal {
     return { epoch: position.epoch, score: Math.max(floor, Math.min(beganUs, position.score)) };
   }
 
+  /** Returns true if the last read has shown all invalidations after this time: none was trimmed or lost. */
+  isCompleteSince(serverUs: number): boolean {
+    return this.isAvailable && this.mirror.isComplete && this.mirror.floor <= serverUs;
+  }
+
   validityOf(position: Position, tags: readonly string[]): Validity {
     return this.isRecovering || !this.mirror.isComplete ? "expired" : this.knownValidityOf(position, tags);
   }
