@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 from asgiref.sync import async_to_sync, sync_to_async
-from blog_models import Post
+from blog_models import Author, Post
 from conftest import PATIENT
 from django.db import connections, transaction
 from django.utils import timezone, translation
@@ -35,9 +35,10 @@ class Plain:
         self.part, self.cycle = part, [self]
 
 
-def rows(title, limit):
+def rows(title, limit, replica=None):
     query = Post.objects.filter(likes__lt=limit)
     query._result_cache = [Post(pk=1, title=title)]
+    query[0]._state.db = replica
     return query
 
 
@@ -50,6 +51,8 @@ def rows(title, limit):
         ([Decimal("NaN")] * 2, [Decimal("NaN"), Decimal("NaN")], [Decimal("NaN"), Decimal(1)]),
         (Plain(len), Plain(len), Plain(max)),
         (rows("tea", 1), rows("tea", 2), rows("coffee", 1)),
+        (rows("tea", 1, "east"), rows("tea", 1, "west"), rows("coffee", 1, "east")),
+        [Post(author=Author(pk=1, fans=fans)) for fans in (1, 1, 2)],
         [datetime(2030, 1, day, tzinfo=ZoneInfo("Asia/Tokyo")) for day in (1, 1, 2)],
     ],
 )
@@ -111,6 +114,23 @@ def test_an_entry_without_a_deadline_must_differ_twice(connect):
     until(lambda: cache.get_or_load(2, lambda: "cached") and cache.stats().verifications > 1)
     assert (list(results), cache.stats().mismatches) == ([], 0)
     until(lambda: cache.get_or_load(2, lambda: "changed") and cache.stats().mismatches)
+
+
+def test_an_entry_that_was_stored_again_during_the_load_is_no_mismatch(node, name):
+    async def verify():
+        async with AsyncCache(node.url(), name, **VERIFY) as cache:
+
+            async def load(keys):
+                # The source has changed back after it was read.
+                await cache.set("restored", "old", ttl=1e6)
+                return dict.fromkeys(keys, "new")
+
+            await cache.set_many({"restored": "old", "forgotten": "old"})
+            await cache.get_or_load_many(["restored", "forgotten"], load)
+            await asyncio.to_thread(until, lambda: cache.stats().mismatches)
+            return cache.stats().mismatches
+
+    assert asyncio.run(verify()) == 1
 
 
 def test_constants_of_the_backend_and_hits_inside_a_verification_are_not_verified(node, name):

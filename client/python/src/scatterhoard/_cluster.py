@@ -112,9 +112,9 @@ class Cluster:
                 raise NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
         return replies
 
-    async def peek_briefly(self, name: bytes) -> Reply:
-        """Returns the reply of `HOARD.GET`, or an error."""
-        return (await self._read([(b"HOARD.GET", name)], self._settings.timeout, {}))[0]
+    async def peek_briefly(self, names: Sequence[bytes]) -> list[Reply]:
+        """Returns the replies of `HOARD.GET`, or errors."""
+        return await self._read([(b"HOARD.GET", name) for name in names], self._settings.timeout, {})
 
     def lookup(self, names: Sequence[bytes], held: dict[bytes, bytes]) -> Awaitable[list[Reply]]:
         """Returns the replies of `HOARD.GET` with a lease, or errors. Adds tokens to `held` as they arrive, so that a

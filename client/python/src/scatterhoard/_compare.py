@@ -52,6 +52,9 @@ def _parts(one: Any, two: Any) -> tuple[list[Any] | None, list[Any] | None]:
     query: type[Iterable[Any]] = getattr(sys.modules.get("django.db.models"), "QuerySet", list)
     if isinstance(one, (list, tuple, query)):
         return list(one), list(two)
+    # Of the state of a model, only its related objects count. It may have been read from any replica.
+    if type(one) is getattr(sys.modules.get("django.db.models.base"), "ModelState", None):
+        return [one.fields_cache], [two.fields_cache]
     return _state(one), _state(two)
 
 

@@ -505,7 +505,7 @@ class Core:
         for name in names:
             if call.prefers_stored and name in leases.tokens and name not in filled:
                 read_at = next(self._ticks)
-                if self._land_hit(call, name, await self.cluster.peek_briefly(name), read_at):
+                if self._land_hit(call, name, (await self.cluster.peek_briefly([name]))[0], read_at):
                     continue
             self.stats.misses += 1
             flight = call.flights[name]

@@ -51,8 +51,8 @@ class Expiry(NamedTuple):
     earliest: float
     latest: float
 
-    def overlaps(self, other: "Expiry | None") -> bool:
-        return other is not None and self.earliest <= other.latest and other.earliest <= self.latest
+    def overlaps(self, other: "Expiry") -> bool:
+        return self.earliest <= other.latest and other.earliest <= self.latest
 
 
 class Verifier:
@@ -89,8 +89,10 @@ class Verifier:
                 for commit in commits:
                     if not await commit.wait(self._settings.verify_delay):
                         return
+                # First: an entry that is stored during the load may be newer than its result.
+                entries = await self._look(sample, list(sample.hits))
                 differs = await self._compare(sample, list(sample.hits))
-                suspects = {name: it for name in differs if differs[name] and (it := await self._look(sample, name))}
+                suspects = {name: it for name, it in entries.items() if differs.get(name)}
                 if all(it.latest < math.inf for it in suspects.values()):
                     permit.close()
                 self._process.stats.verifications += len(differs)
@@ -110,7 +112,8 @@ class Verifier:
         try:
             self._suspects.update(suspects)
             await self._runtime.sleep(self._settings.verify_delay)
-            kept = [name for name, expiry in suspects.items() if expiry.overlaps(await self._look(sample, name))]
+            entries = await self._look(sample, list(suspects))
+            kept = [name for name, expiry in entries.items() if expiry.overlaps(suspects[name])]
             endless = [name for name in kept if suspects[name].latest == math.inf]
             differs = await self._compare(sample, endless) if endless else {}
             for name in kept:
@@ -128,20 +131,23 @@ class Verifier:
         )
         self._process.stats.mismatches += 1
 
-    async def _look(self, sample: Sample, name: bytes) -> Expiry | None:
-        """Returns None unless the cluster has the bytes of the hit."""
-        asked_at = monotonic()
-        match None if self._cluster.is_closed else await self._cluster.peek_briefly(name):
-            case [b"value" | b"stale", stored, _, lives_ms]:
-                pass
-            case [b"negative", lives_ms]:
-                stored = None
-            case _:
-                return None
-        if stored != sample.hits[name]:
-            return None
-        seconds = math.inf if lives_ms < 0 else lives_ms / 1000
-        return Expiry(asked_at + seconds, monotonic() + seconds + DRIFT_SECONDS_MAX)
+    async def _look(self, sample: Sample, names: list[bytes]) -> dict[bytes, Expiry]:
+        """Returns the entries of the cluster that have the bytes of their hits."""
+        if self._cluster.is_closed:
+            return {}
+        entries, asked_at = {}, monotonic()
+        for name, reply in zip(names, await self._cluster.peek_briefly(names), strict=True):
+            match reply:
+                case [b"value" | b"stale", stored, _, lives_ms]:
+                    pass
+                case [b"negative", lives_ms]:
+                    stored = None
+                case _:
+                    continue
+            if stored == sample.hits[name]:
+                seconds = math.inf if lives_ms < 0 else lives_ms / 1000
+                entries[name] = Expiry(asked_at + seconds, monotonic() + seconds + DRIFT_SECONDS_MAX)
+        return entries
 
     def _log_failure(self, error: Exception, codec: Codec) -> None:
         raise_interruption(error)
