@@ -110,7 +110,8 @@ export class Cache<Value = unknown> {
   async getOrLoadRefreshed(key: Key, refresh: Refresh, loader: Loader, options: LoadOptions = {}): Promise<unknown> {
     const { settings } = this.#levels;
     const name = this.#nameOf(key);
-    const times = parseRefresh(refresh);
+    const requested = parseRefresh(refresh);
+    const times = this.#refreshes?.timesOf(name) ?? requested;
     checkOptions(options, REFRESHED_OPTIONS);
     this.#checkLoad(loader, options);
     const { ttlMs = Math.max(settings.ttlMs, PERIODS_MIN * times.everyMs), tags, signal } = options;

@@ -33,3 +33,10 @@ function emitWarning(message: string): void {
 export function messageOf(error: unknown): string {
   return types.isNativeError(error) ? error.message : inspect(error, { depth: 0 });
 }
+
+/** Minifiers rename classes, but many classes of errors set no `name`. The `name` of another object may be data. */
+export function typeOf(error: unknown): string {
+  if (typeof error !== "object" || error === null || !("stack" in error)) return "_OTHER";
+  const { name, constructor } = error as Error;
+  return name === "Error" ? constructor.name : name;
+}

@@ -26,6 +26,17 @@ test("a refresh has neither the context nor the signal of its first call, and en
   assert.equal(cache.stats().loads, loads);
 });
 
+test("a later call stores its value with the period of the first", async () => {
+  const cache = open("memory://");
+  await cache.getOrLoadRefreshed(1, { everyMs: 1e9 }, () => "first");
+  // After the first check.
+  await sleep(20);
+  await cache.delete(1);
+  await cache.getOrLoadRefreshed(1, OFTEN, () => "second");
+  await sleep(20);
+  assert.equal(await cache.getOrLoad(1, () => "too early"), "second");
+});
+
 test("refreshes are limited, and continue after a loader has hung", async () => {
   const hang = Promise.withResolvers();
   const limited = open("memory://", { refreshesMax: 2 });
@@ -86,4 +97,14 @@ test("a value that has changed back and was stored again is no mismatch", async 
     await sleep(20);
     assert.equal(cache.stats().mismatches, 1);
   }
+});
+
+test("failed verifications cause one warning, without the data in their errors", async () => {
+  const cache = open("memory://", VERIFIED);
+  for (const key of ["ada@example.com", "bo@example.com"]) {
+    await cache.set(key, 1);
+    assert.equal(await cache.getOrLoad(key, () => Promise.reject(new RangeError(`no row for ${key}`))), 1);
+  }
+  await cache.close();
+  assert.match(cache.warnings.join(), /^[^,@]+RangeError$/);
 });

@@ -63,6 +63,10 @@ export class Refreshes {
     );
   }
 
+  timesOf(name: string): Required<Refresh> | undefined {
+    return this.registrations.get(name);
+  }
+
   touch(name: string): void {
     const registration = this.registrations.get(name);
     if (registration) registration.readAt = now();

@@ -6,7 +6,7 @@
  */
 import { hash } from "node:crypto";
 import type { Levels } from "../levels.js";
-import { messageOf } from "../log.js";
+import { typeOf } from "../log.js";
 import type { RunningWork } from "../running-work.js";
 import { detached, now, sleep, startTimer } from "../runtime.js";
 import { canonicalText } from "../values/canonical.js";
@@ -33,7 +33,8 @@ type Loader = LoadRequest["loader"];
 export class Verifier {
   private readonly permits: Semaphore;
   private readonly suspects = new Map<string, Entry>();
-  private readonly warn = (error: unknown) => this.levels.log.warnOnce(`a verification failed: ${messageOf(error)}`);
+  /** Messages often quote a key, and each would be a new warning. */
+  private readonly warn = (error: unknown) => this.levels.log.warnOnce(`a verification failed: ${typeOf(error)}`);
 
   constructor(
     private readonly levels: Levels,

@@ -4,6 +4,7 @@
  */
 import type { Attributes, SpanKind } from "@opentelemetry/api";
 import { CacheError } from "../errors.js";
+import { typeOf } from "../log.js";
 import { VERSION, detached, shared } from "../runtime.js";
 import { type Api, loadApi } from "./api.cjs";
 import { Meter } from "./meter.js";
@@ -82,11 +83,4 @@ export class Telemetry {
       detached(() => span.end());
     }
   }
-}
-
-/** Minifiers rename classes, but many classes of errors set no `name`. The `name` of another object may be data. */
-function typeOf(error: unknown): string {
-  if (typeof error !== "object" || error === null || !("stack" in error)) return "_OTHER";
-  const { name, constructor } = error as Error;
-  return name === "Error" ? constructor.name : name;
 }
