@@ -62,6 +62,10 @@ class Postgres:
             cursor = connection.execute(sql)
             return cursor.fetchall() if cursor.description else []
 
+    def run(self, program: str, *arguments: str, input: str = "") -> str:
+        """Returns the output of a client program."""
+        return subprocess.check_output([self._programs / program, *arguments], input=input, encoding="utf-8")
+
     def _spawn(self, program: str, *arguments: str) -> subprocess.Popen[bytes]:
         with self._log.open("a") as log:
             command = [self._programs / program, *arguments]

@@ -36,14 +36,18 @@ class Writer:
         command = [self._command[0], "outbox", "install"]
         subprocess.run(command, env=self._variables, stdout=subprocess.DEVNULL, check=True)
 
+    def spawn(self) -> None:
+        """Does nothing while it runs."""
+        if not self.process or self.process.poll() == 1:
+            with self._log.open("a") as log:
+                self.process = subprocess.Popen(self._command, env=self._variables, stderr=log)
+        assert self.process.poll() in (None, 1)
+
     def start(self) -> None:
         """Restarts it as a supervisor does, because it exits if its first connection fails."""
 
         def is_running() -> bool:
-            if not self.process or self.process.poll() == 1:
-                with self._log.open("a") as log:
-                    self.process = subprocess.Popen(self._command, env=self._variables, stderr=log)
-            assert self.process.poll() in (None, 1)
+            self.spawn()
             return bool(self.get("/health"))
 
         try:
