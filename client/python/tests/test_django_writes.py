@@ -14,7 +14,7 @@ from asgiref.sync import async_to_sync
 from blog_models import Author, Daily, Draft, Hourly, Offer, Post, Video
 from databases import Sqlite, working
 from django.core.exceptions import SynchronousOnlyOperation
-from django.db import connections, transaction
+from django.db import Error, connections, transaction
 from django.db.models import F
 from django.test import override_settings
 from django.test.utils import CaptureQueriesContext, setup_test_environment, teardown_test_environment
@@ -23,7 +23,7 @@ from loads import in_thread
 from servers import PATIENCE, PORT
 from test_writes import NOON, example
 
-from scatterhoard import NotDone, Refused, _django_writes
+from scatterhoard import NotDone, Refused, _django_worker, _django_writes
 from scatterhoard._django_worker import databases_of
 from scatterhoard.django import AsyncWrites, Writes
 
@@ -317,6 +317,7 @@ def test_a_copy_of_the_database_cannot_use_its_queue(writes, node, alias, post, 
     with monkeypatch.context() as patch, contextlib.closing(connection), contextlib.ExitStack() as stack:
         stack.callback(databases_of.cache_clear)
         patch.setitem(connection.settings_dict, "NAME", copy)
+        patch.setattr(_django_worker, "PROBE_SECONDS_MAX", PATIENCE)
         if is_test:
             # Views are first imported after the runner has replaced the database.
             databases_of.cache_clear()
@@ -327,9 +328,20 @@ def test_a_copy_of_the_database_cannot_use_its_queue(writes, node, alias, post, 
                 call(post)
         execute(alias, "CREATE TABLE scatterhoard_batches (bucket TEXT, number BIGINT)")
         connection.cursor().executemany("INSERT INTO scatterhoard_batches VALUES (%s, %s)", receipts)
+        late._databases()._probe_at.clear()
+        late._databases()._refused.clear()
         with pytest.raises(Refused, match="copy"), transaction.atomic(alias):
             late.delete(post)
     assert written(writes, post)["likes"] == 1
+
+
+def test_a_second_address_queues_its_writes_while_the_worker_is_stopped(unwritten, alias, post, monkeypatch):
+    monkeypatch.setattr(_django_worker, "PROBE_SECONDS_MAX", 0.01)
+    monkeypatch.setitem(connections[alias].settings_dict, "PORT", 5432)
+    with mock.patch.object(_django_worker, "_gets_probes", wraps=_django_worker._gets_probes) as probe:
+        for _ in range(3):
+            unwritten.add(post, "likes")
+    assert (unwritten.load(post)["likes"], probe.call_count) == (3, 1)
 
 
 def execute(alias, sql):
@@ -380,6 +392,21 @@ def test_a_table_of_another_search_path_is_refused(unwritten, alias, post, sql):
     connections[alias].close()
     post.refresh_from_db()
     assert not is_refused()
+
+
+@pytest.mark.parametrize("has_tenant", [False, True])
+def test_a_broken_connection_queues_writes_unless_its_path_was_changed(unwritten, alias, post, sql, has_tenant):
+    connections[alias].close()
+    unwritten.load(post.author)
+    if has_tenant:
+        sql("SET search_path = acme, public")
+    with pytest.raises(Error):
+        sql("SELECT pg_terminate_backend(pg_backend_pid())")
+    unwritten.add(post.author, "fans")
+    with pytest.raises(Error) if has_tenant else contextlib.nullcontext():
+        unwritten.add(post, "likes")
+    connections[alias].close()
+    assert (unwritten.load(post.author)["fans"], unwritten.load(post)["likes"]) == (1, not has_tenant)
 
 
 def test_qualified_writes_reach_the_table_of_their_tenant(node, name, postgres, alias, post, sql, tmp_path):

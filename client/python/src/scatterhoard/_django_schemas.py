@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from django.db import InterfaceError, OperationalError
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
@@ -18,6 +19,7 @@ from ._django_sql import RECEIPTS, query
 ORDINARY = re.compile(
     r'[\s(]*+(INSERT|UPDATE|DELETE|SAVEPOINT|RELEASE|SELECT\b.*?\bFROM\s++[\w."]++(?!\s*\())', re.I | re.S
 )
+SETS_PATH = re.compile(r"search_path|set_config|\bSET\s+(\w+\s+)?(SCHEMA|ROLE|AUTHORIZATION)\b", re.I)
 PATH_ENTRY = re.compile(r'"((?:[^"]|"")*)"|([^\s,]+)')
 NAMESAKES = """
     SELECT nspname, pg_table_is_visible(pg_class.oid), setting, reset_val, current_user, session_user
@@ -39,6 +41,12 @@ class Schemas(NamedTuple):
     is_unique: bool
 
 
+# The aliases that have a `Writes`. Their connections are watched from the start.
+watched_aliases: set[str] = set()
+# For outages: the last answer to any connection, by `_place`.
+_last_answers: dict[object, Schemas] = {}
+
+
 @dataclass(frozen=True)
 class Naming:
     """The options of `Writes` for schemas."""
@@ -49,9 +57,21 @@ class Naming:
     def name_for_worker(self, connection: BaseDatabaseWrapper, table: str) -> str:
         if connection.vendor != "postgresql" or "." in table or _is_doomed(connection):
             return table
-        if connection.connection is None and not (self.qualifies or self.schema or _sets_path_itself(connection)):
+        expects_tenants = self.qualifies or self.schema or _sets_path_itself(connection)
+        if connection.connection is None and not expects_tenants:
             return table
-        current, initial, is_unique = _schemas(connection, table)
+        try:
+            current, initial, is_unique = _schemas(connection, table)
+        except (InterfaceError, OperationalError):
+            if connection.in_atomic_block:
+                raise
+            # The database is down. The write is still queued if its table is not in question.
+            has_set_path, last = _watcher(connection).has_set_path, _last_answers.get(_place(connection, table))
+            if not (expects_tenants or has_set_path):
+                return table
+            if not (last and (last.is_unique or (_tenant(connection) and not has_set_path))):
+                raise
+            current, initial, is_unique = last
         if current == (self.schema or initial) or (is_unique and current == initial):
             return table
         if current and self.qualifies:
@@ -76,6 +96,7 @@ class _Watcher:
 
     def __init__(self) -> None:
         self.tables: dict[str, Schemas] = {}
+        self.has_set_path = False
         self._tenant: object = None
         # The end of the transaction may undo a change.
         self._is_provisional = True
@@ -84,6 +105,7 @@ class _Watcher:
         self.observe(context["connection"])
         if not (isinstance(sql, str) and self._keeps_path(sql)):
             self.forget()
+            self.has_set_path |= bool(SETS_PATH.search(str(sql)))
         return execute(sql, params, many, context)
 
     def forget(self) -> None:
@@ -102,13 +124,17 @@ class _Watcher:
         return bool(ORDINARY.match(sql)) and ";" not in sql and "set_config" not in sql.lower()
 
 
-def _watcher(connection: BaseDatabaseWrapper) -> _Watcher | None:
-    return next((it for it in connection.execute_wrappers if isinstance(it, _Watcher)), None)
+def _watcher(connection: BaseDatabaseWrapper) -> _Watcher:
+    if not (watcher := next((it for it in connection.execute_wrappers if isinstance(it, _Watcher)), None)):
+        # Not at the end: `execute_wrapper` removes the last one.
+        connection.execute_wrappers.insert(0, watcher := _Watcher())
+    return watcher
 
 
 def _on_connect(connection: BaseDatabaseWrapper, **_: object) -> None:
-    if watcher := _watcher(connection):
-        watcher.forget()
+    if connection.vendor == "postgresql" and connection.alias in watched_aliases:
+        (watcher := _watcher(connection)).forget()
+        watcher.has_set_path = False
 
 
 connection_created.connect(_on_connect)
@@ -118,15 +144,13 @@ def _schemas(connection: BaseDatabaseWrapper, table: str) -> Schemas:
     if _sets_path_itself(connection) and not _tenant(connection):
         return _look_up(connection, table)
     connection.ensure_connection()
-    if not (watcher := _watcher(connection)):
-        # Not at the end: `execute_wrapper` removes the last one.
-        connection.execute_wrappers.insert(0, watcher := _Watcher())
-    watcher.observe(connection)
+    (watcher := _watcher(connection)).observe(connection)
     if (schemas := watcher.tables.get(table)) is None:
         schemas = _look_up(connection, table)
         # Another process may create a missing table.
         if schemas.current or schemas.initial:
             watcher.tables[table] = schemas
+            watcher.has_set_path |= schemas.current != schemas.initial and not _tenant(connection)
     return schemas
 
 
@@ -140,7 +164,14 @@ def _look_up(connection: BaseDatabaseWrapper, table: str) -> Schemas:
         entries = (plain.lower() or exact.replace('""', '"') for exact, plain in PATH_ENTRY.findall(initial_path))
         searched = (initial_role if it == "$user" else it for it in entries)
         initial = next((it for it in searched if any(it == row[0] for row in rows)), None)
-    return Schemas(current, initial, is_unique=len(rows) == 1)
+    if len(_last_answers) > TABLES_COUNT_MAX:
+        _last_answers.clear()
+    schemas = _last_answers[_place(connection, table)] = Schemas(current, initial, is_unique=len(rows) == 1)
+    return schemas
+
+
+def _place(connection: BaseDatabaseWrapper, table: str) -> object:
+    return connection.alias, connection.settings_dict["NAME"], _tenant(connection), table
 
 
 def _sets_path_itself(connection: BaseDatabaseWrapper) -> bool:

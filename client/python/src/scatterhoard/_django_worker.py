@@ -2,6 +2,7 @@
 
 That is in question during tests, and once a process has used one queue with two databases. Neither the name of a
 database nor its receipts answer it, because it may be a copy. So empty updates are sent, and its receipts must change.
+A stopped worker or database gives no answer. A test is then refused, but a site is not: its write would be lost.
 """
 
 import contextlib
@@ -10,8 +11,11 @@ import sys
 from collections.abc import Hashable, Mapping
 from typing import Any
 
+from django.db import Error as DatabaseError
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ._clock import monotonic
+from ._cluster import log
 from ._django_schemas import receipts_table
 from ._django_sql import RECEIPTS, query, quoted
 from ._operations import Write
@@ -22,7 +26,10 @@ from .errors import DeadLetters, NotWritten, Refused
 # Workers of two databases would share the buckets, so one probe could meet the right one by chance.
 PROBES_COUNT = 16
 # As the default of `wait_until_written`.
-PROBE_SECONDS_MAX = 30.0
+TEST_PROBE_SECONDS_MAX = 30.0
+# Outside of tests, a request waits for the probe.
+PROBE_SECONDS_MAX = 5.0
+PROBE_PAUSE_SECONDS = 300.0
 # Beyond this, the least recently used queue is forgotten.
 QUEUES_COUNT_MAX = 1024
 
@@ -35,6 +42,8 @@ class Databases:
         self._first: Hashable = None
         self._has_several = False
         self._served: set[Hashable] = set()
+        self._refused: set[Hashable] = set()
+        self._probe_at: dict[Hashable, float] = {}
 
     def add(self, settings: Mapping[str, Any]) -> Hashable:
         database = tuple(str(settings.get(it) or "") for it in ("HOST", "PORT", "NAME"))
@@ -48,10 +57,26 @@ class Databases:
             raise self._refusal(connection)
 
     def check_write(self, connection: BaseDatabaseWrapper, queue: Queue, write: Write) -> None:
-        if self._is_in_question(connection):
-            if not (_has_receipts(connection) and _gets_probes(connection, queue, write)):
-                raise self._refusal(connection)
-            self._served.add(self.add(connection.settings_dict))
+        if not self._is_in_question(connection):
+            return
+        database = self.add(connection.settings_dict)
+        if _runs_tests():
+            with contextlib.suppress(NotWritten):
+                if _has_receipts(connection) and _gets_probes(connection, queue, write, TEST_PROBE_SECONDS_MAX):
+                    self._served.add(database)
+        elif monotonic() >= self._probe_at.get(database, 0):
+            if database in self._probe_at:
+                # Other threads wait only for the first answer.
+                self._probe_at[database] = monotonic() + PROBE_PAUSE_SECONDS
+            try:
+                is_served = _gets_probes(connection, queue, write, PROBE_SECONDS_MAX)
+                (self._served if is_served else self._refused).add(database)
+            except (NotWritten, DatabaseError) as error:
+                message = "queue %r: cannot check that its worker writes to the database of using=%r: %s"
+                log.warning(message, self._queue, connection.alias, type(error).__name__)
+            self._probe_at[database] = monotonic() + PROBE_PAUSE_SECONDS
+        if database not in self._served and (database in self._refused or _runs_tests()):
+            raise self._refusal(connection)
 
     def _is_in_question(self, connection: BaseDatabaseWrapper) -> bool:
         return self.add(connection.settings_dict) not in self._served and (self._has_several or _runs_tests())
@@ -80,8 +105,12 @@ def _has_receipts(connection: BaseDatabaseWrapper) -> bool:
     return bool(query(connection, "SELECT 1 FROM sqlite_master WHERE name = %s", [RECEIPTS]))
 
 
-def _gets_probes(connection: BaseDatabaseWrapper, queue: Queue, write: Write) -> bool:
+def _gets_probes(connection: BaseDatabaseWrapper, queue: Queue, write: Write, seconds: float) -> bool:
+    """Raises `NotWritten` if no worker has written them in time."""
+
     def receipts() -> dict[str, int]:
+        if not _has_receipts(connection):
+            return {}
         return dict(query(connection, f"SELECT bucket, number FROM {quoted(receipts_table(connection))}", []))
 
     # The group selects the bucket.
@@ -89,7 +118,7 @@ def _gets_probes(connection: BaseDatabaseWrapper, queue: Queue, write: Write) ->
     buckets, before = {run(queue.bucket_of(it)) for it in rows}, receipts()
     for row in rows:
         run(queue.write(Write(row, (b"UPDATE", b"{}"))))
-    with contextlib.suppress(DeadLetters, NotWritten):
-        run(queue.wait_until_written(PROBE_SECONDS_MAX))
+    with contextlib.suppress(DeadLetters):
+        run(queue.wait_until_written(seconds))
     after = receipts()
     return all(after.get(it, 0) > before.get(it, 0) for it in buckets)

@@ -1,6 +1,7 @@
 """`Writes` for Django: it takes models, and sends after the commit. `scatterhoard.django` exports it."""
 
 import functools
+import logging
 import re
 from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass, replace
@@ -16,7 +17,7 @@ from . import writes
 from ._cluster import log
 from ._django_fields import as_selected, from_column
 from ._django_rows import ModelRow, encode_for_model, model_row, table_row, tables_of
-from ._django_schemas import Naming, receipts_table
+from ._django_schemas import Naming, receipts_table, watched_aliases
 from ._django_sql import select, write_directly
 from ._django_worker import Databases, databases_of
 from ._operations import Operation, Operations, Write, encode
@@ -65,6 +66,7 @@ class _Client:
         # A wait in a thread could not be cancelled.
         self._waits = writes.AsyncWrites(urls, queue, timeout=timeout, spans=spans)
         self._using = using
+        watched_aliases.add(using)
         self._is_robust = robust
         if not isinstance(schema, str | None):
             raise TypeError(f"schema must be the name of a schema, not {schema!r}")
@@ -90,11 +92,15 @@ class _Client:
         if self._writes._is_memory:
             return write_directly(connection, write)
         is_unused = connection.connection is None and not connection.in_atomic_block
-        if is_unused and connection.settings_dict["AUTOCOMMIT"] and not self._is_robust:
-            # `on_commit` would connect to the database.
+        if not (is_unused and connection.settings_dict["AUTOCOMMIT"]):
+            return connection.on_commit(_Deferred(self, write).send, robust=self._is_robust)
+        # `on_commit` would connect to the database, which may be down.
+        try:
             self._send(write)
-        else:
-            connection.on_commit(_Deferred(self, write).send, robust=self._is_robust)
+        except Exception as error:
+            if not self._is_robust:
+                raise
+            logging.getLogger("django.db.backends.base").exception("a queued write failed: %s", error)
 
     def _send(self, write: Write) -> None:
         queue = self._writes._queue()
