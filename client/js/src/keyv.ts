@@ -29,6 +29,8 @@ export class KeyvScatterhoard extends EventEmitter {
   /** Required by Keyv 5. */
   readonly opts = {};
   #isKeyv6 = false;
+  /** That of the first Keyv, once there is a second. */
+  #firstNamespace?: string;
   readonly #cache: Cache;
   readonly #name: string;
   readonly #log: Log;
@@ -41,6 +43,11 @@ export class KeyvScatterhoard extends EventEmitter {
     this.#cache = new Cache({ ...options, ...own });
     this.#log = new Log(options.name, options.onWarning);
     this.#name = options.name;
+    // Each Keyv listens for errors before it sets its namespace. A single one may change its namespace.
+    this.on("newListener", (event) => {
+      if (event !== "error" || this.listenerCount("error") === 0) return;
+      this.#firstNamespace ??= this.namespace ?? (this.#isKeyv6 ? "" : undefined);
+    });
   }
 
   /** Only Keyv 6 reads this. It then passes Unix times for durations, and expects a list from `deleteMany`. */
@@ -114,10 +121,18 @@ export class KeyvScatterhoard extends EventEmitter {
   }
 
   #keyOf(key: string): Key {
-    return [this.namespace ?? "", key];
+    return [this.#checkedNamespace(), key];
   }
 
   #tag(): string {
-    return `keyv:${this.#name}:${this.namespace ?? ""}`;
+    return `keyv:${this.#name}:${this.#checkedNamespace()}`;
+  }
+
+  #checkedNamespace(): string {
+    const namespace = this.namespace ?? "";
+    if (namespace !== (this.#firstNamespace ?? namespace)) {
+      this.#log.warnOnce("several Keyv objects share a store, which mixes their namespaces; give each its own store");
+    }
+    return namespace;
   }
 }

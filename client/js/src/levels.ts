@@ -4,7 +4,7 @@ import { Client, type SendOptions } from "./connection/client.js";
 import { Link, type Transport } from "./connection/link.js";
 import { MemoryStore } from "./connection/memory.js";
 import { type Command, type Reply, textOf } from "./connection/resp.js";
-import { CacheError, InDoubt, NotDone } from "./errors.js";
+import { CacheError } from "./errors.js";
 import { Invalidations } from "./invalidations.js";
 import { NAME_BYTES_MAX } from "./keys.js";
 import { Unstorable } from "./loading/unstorable.js";
@@ -91,9 +91,7 @@ export class Levels {
   async getRemote(names: readonly string[]): Promise<Map<string, unknown>> {
     const values = new Map<string, unknown>();
     for (const [name, lookup] of await this.read(names, [], { timeoutMs: this.settings.patienceMs })) {
-      if (lookup.kind === "bypassed" && lookup.error) {
-        throw lookup.error instanceof InDoubt ? new NotDone(lookup.error.message) : lookup.error;
-      }
+      if (lookup.kind === "bypassed" && lookup.error) throw lookup.error;
       const value = lookup.kind === "hit" ? this.copy(lookup.template) : MISS;
       if (value === MISS) this.counters.misses++;
       else this.counters.clusterHits++;
@@ -130,6 +128,7 @@ export class Levels {
     const replies = await this.client.send(commands, {
       timeoutMs,
       isUntraced,
+      isReadOnly: options.length === 0,
       onReply: (command, reply, sentAt) => lookups.set(nameOf(command), this.accept(nameOf(command), reply, sentAt)),
       onLateReply: (command, reply) => {
         const { grant } = this.parse(reply);

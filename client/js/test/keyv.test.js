@@ -25,6 +25,19 @@ for (const [name, Keyv] of Object.entries({ Keyv5, Keyv6 })) {
       assert.deepEqual(await Promise.all(all.map((it) => it.get("key"))), [1, undefined, 1]);
     });
 
+    test("a store warns once if two Keyv objects give it different namespaces", async () => {
+      const warnings = [];
+      const store = storeOf(name, { onWarning: (it) => warnings.push(it) });
+      const first = new Keyv({ store });
+      first.namespace = "a";
+      await new Keyv({ store, namespace: "a" }).get("key");
+      assert.deepEqual(warnings, []);
+      await new Keyv({ store, namespace: "b" }).get("key");
+      await first.clear();
+      assert.equal(warnings.length, 1);
+      assert.match(warnings[0], /its own store/);
+    });
+
     test("the cluster gets the time to live in hours that Keyv was given", async () => {
       const keyv = open("ttl");
       await keyv.set("a", 1, 3_600_000);

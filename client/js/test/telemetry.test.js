@@ -125,6 +125,15 @@ test("a span has the type of an error but not its message, and a key on request"
   );
 });
 
+test("the span of an unanswered read has the error of its call", async () => {
+  const relay = new Relay(6, node);
+  const cache = open(relay.url, { spans: true, timeoutMs: 100 });
+  await until(() => cache.getMany([1]).catch(() => false));
+  relay.loseReplies();
+  await assert.rejects(cache.get(1), { name: "NotDone" });
+  assert.equal(spansOf(cache).at(-1).attributes["error.type"], "NotDone");
+});
+
 test("without the API, only these options fail, and name it", async () => {
   for (const part of ["dist", "package.json"]) {
     fs.cpSync(`${ROOT}/client/js/${part}`, `${FOLDER}/package/${part}`, { recursive: true });

@@ -98,6 +98,13 @@ def test_failures_have_their_type_but_not_their_message(connect, relay, name):
     assert counts(name)["load_failures_total"] == counts(name)["degraded_loads_total"] == 1
 
 
+def test_the_span_of_an_unanswered_read_has_the_error_of_its_call(connect, relay, name):
+    cache, relay.hold_after = connect(relay.url, spans=True, timeout=0.1), b"HOARD.GET"
+    with pytest.raises(NotDone):
+        cache.get(1)
+    assert [it.attributes["error.type"] for it in spans(name)] == ["NotDone"]
+
+
 def test_polls_and_near_hits_of_batches_have_no_spans(connect, relay, name):
     held = HeldLoad(connect(), 1, "value")
     cache = connect(relay.url, spans=True, near_bytes=1 << 20, max_staleness=PATIENCE)

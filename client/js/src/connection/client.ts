@@ -20,6 +20,8 @@ export interface SendOptions extends Pick<Request, "onReply" | "onLateReply"> {
   timeoutMs: number;
   /** A command that may have been executed is not sent again. */
   isAtMostOnce?: boolean;
+  /** The commands change nothing, so they are never in doubt. */
+  isReadOnly?: boolean;
   ignoresBreaker?: boolean;
   /** No span, because the request is a repetition or belongs to no call. */
   isUntraced?: boolean;
@@ -63,6 +65,7 @@ export class Client {
     if (this.failuresCount > 0 || replies.some((reply) => reply instanceof CacheError)) {
       await this.retry(request, replies, options.isAtMostOnce ? NotDone : Unavailable);
       this.record(replies);
+      if (options.isReadOnly) return replies.map((it) => (it instanceof InDoubt ? new NotDone(it.message) : it));
     }
     return replies;
   }

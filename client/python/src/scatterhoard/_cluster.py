@@ -106,7 +106,10 @@ class Cluster:
     async def peek(self, names: Sequence[bytes]) -> list[Reply]:
         """Returns the replies of `HOARD.GET`. Raises the first error."""
         commands = [(b"HOARD.GET", name) for name in names]
-        replies = await self.traced(b"HOARD.GET", names, self._read(commands, self._patience, {}))
+        return await self.traced(b"HOARD.GET", names, self._peek(commands))
+
+    async def _peek(self, commands: Sequence[Command]) -> list[Reply]:
+        replies = await self._read(commands, self._patience, {})
         for reply in replies:
             if isinstance(reply, Error):
                 raise NotDone(str(reply)) if isinstance(reply, InDoubt) else reply

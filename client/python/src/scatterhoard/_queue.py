@@ -179,9 +179,11 @@ class Queue:
         async def attempt() -> Reply:
             return (await self._link.channel.exchange(Request([command]), deadline))[0]
 
-        reading = self._retry(attempt, lambda it: deadline if isinstance(it, Unavailable) else None)
-        reply = await self._telemetry.request(command[0], command[2:], reading)
-        return NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
+        async def read() -> Reply:
+            reply = await self._retry(attempt, lambda it: deadline if isinstance(it, Unavailable) else None)
+            return NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
+
+        return await self._telemetry.request(command[0], command[2:], read())
 
     async def _retry(self, attempt: Callable[[], Awaitable[Reply]], until: Callable[[Reply], float | None]) -> Reply:
         """Returns the last reply. `until` returns the deadline for another attempt, or None for a final reply."""
