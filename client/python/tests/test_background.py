@@ -2,10 +2,12 @@
 
 import asyncio
 import contextvars
+import functools
 import math
 import os
 import subprocess
 import sys
+import textwrap
 import threading
 from datetime import datetime
 from decimal import Decimal
@@ -202,13 +204,75 @@ def test_a_loader_in_the_background_has_the_locale_of_django_and_its_own_connect
     assert seen[0][1:] == ("de", "Asia/Tokyo") and own.connection is not None
 
 
-def test_refreshed_loaders_that_share_the_variable_of_a_loop_cause_a_warning(cache, caplog):
-    for key in 1, 2:
-        cache.get_or_load_refreshed(key, Refresh(1000), lambda key=key: key)
-    assert "share all their variables" not in caplog.text
-    for key in 3, 4:
-        cache.get_or_load_refreshed(key, Refresh(1000), lambda: key)  # noqa: B023
-    assert "share all their variables" in caplog.text
+LOOPS = {
+    "module": "for id in 1, 2: read(id, lambda: select(id, source))",
+    "no loop": "id = 1; read(id, lambda: select(id, source)); id = 2; read(id, lambda: select(id, source))",
+    "derived": """
+        def load(): return select(id, source)
+        keys = [1, 2]
+        while keys:
+            id = key = keys.pop()
+            read(key, lambda: load())""",
+    "function": """
+        def main():
+            count = 0
+            def load():
+                nonlocal count
+                count += 1
+                return select(id, source)
+            for id in 1, 2: read(id, functools.partial(lambda inner: inner(), inner=lambda: load()))
+            until(lambda: count > 2)
+        main()""",
+    "nonlocal": """
+        def main(own):
+            def replace():
+                nonlocal own
+                own = "new"
+            for id in 1, 2: read(id, lambda: select(id, own))
+            replace()
+        main("old")""",
+}
+
+
+def run_module(cache, program):
+    names = {"select": lambda *row: list(row), "source": "old", "functools": functools, "until": until}
+    names["read"] = lambda key, loader: cache.get_or_load_refreshed(key, OFTEN, loader, ttl=1000)
+    exec(textwrap.dedent(program) + "\nid = 3; source = 'new'", names)
+
+
+@pytest.mark.parametrize("kind", LOOPS)
+def test_a_refresh_keeps_the_variables_of_its_key_and_follows_its_source(name, kind):
+    with Cache("memory://", name) as cache:
+        run_module(cache, LOOPS[kind])
+        until(lambda: cache.get(1)[1] == cache.get(2)[1] == "new")
+        assert (cache.get(1)[0], cache.get(2)[0]) == (1, 2)
+
+
+def test_a_refresh_keeps_the_variables_inside_sync_to_async(name):
+    async def refresh():
+        async with AsyncCache("memory://", name) as cache:
+            for key in 1, 2:
+                await cache.get_or_load_refreshed(key, OFTEN, sync_to_async(lambda: seen.append(key) or 1))  # noqa: B023
+            key, count = 3, len(seen)
+            await asyncio.to_thread(until, lambda: len(seen) > count + 2)
+
+    seen = []
+    asyncio.run(refresh())
+    assert set(seen) == {1, 2}
+
+
+def test_a_loader_whose_variables_cannot_be_kept_is_not_refreshed(name, caplog):
+    with Cache("memory://", name) as cache:
+        run_module(cache, "def load(): global last; last = id; return id\nfor id in 1, 2: read(id, load)")
+        assert not cache._core().refresher.registered and cache.get_many([1, 2]) == {1: 1, 2: 2}
+    assert caplog.text.count("not refreshed") == 1
+
+
+def test_failed_verifications_warn_once_with_the_type_of_the_error(name, caplog):
+    cache, calls = Cache("memory://", name, **VERIFY | {"verify_concurrency": 1}), []
+    cache.set(1, 1)
+    until(lambda: cache.get_or_load(1, lambda: calls.append(1) or {}["secret"]) and len(calls) > 3)
+    assert caplog.text.count("a verification failed: KeyError") == 1 and "secret" not in caplog.text
 
 
 FORKING = """

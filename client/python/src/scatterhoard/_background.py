@@ -5,7 +5,6 @@ import copy
 import dis
 import functools
 import sys
-from collections.abc import Callable
 from types import CellType, FunctionType
 from typing import TYPE_CHECKING, Any
 
@@ -59,15 +58,3 @@ def snapshot(loader: Any) -> Any:
     frozen = FunctionType(loader.__code__, loader.__globals__.copy(), loader.__name__, loader.__defaults__, cells)
     frozen.__kwdefaults__ = loader.__kwdefaults__
     return frozen
-
-
-def share_variables(one: Callable[[], Any], other: Callable[[], Any]) -> bool:
-    """Returns true for the functions of two passes of a loop that have bound nothing of their own."""
-    return (
-        type(one) is FunctionType
-        and type(other) is FunctionType
-        and one is not other
-        and one.__code__ is other.__code__
-        and not (one.__defaults__ or one.__kwdefaults__)
-        and list(map(id, one.__closure__ or ())) == list(map(id, other.__closure__ or ()))
-    )

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
 from ._background import Caller, KeyedCall
+from ._binding import Unbindable, bind
 from ._codec import OTHER_CODEC, Codec, CodecName, CustomCodec, needs_type
 from ._functions import FunctionKeys, FunctionNames, return_type
 from ._interruption import raise_interruption
@@ -141,9 +142,18 @@ class BaseCache(Generic[V]):
             refresh = registration.refresh
         lifetime = self._settings.refreshed_lifetime(refresh.every, ttl, tags)
         if not registration and len(name) <= KEY_BYTES_MAX:
+            try:
+                loader = bind(loader, {})
+            except Unbindable as function:
+                core.process.warn_once(
+                    (str(function), "unbindable"),
+                    f"keys are not refreshed, only reloaded by reads: {function} assigns outer variables, and uses "
+                    "one that varies with the key; pass that as an argument, as in `functools.partial(select, id)`",
+                )
+                return lifetime
             caller = Caller(core.runtime)
             check = functools.partial(core.refresh_if_due, name, caller.adapt(load_one(loader)), self._codec, lifetime)
-            core.refresher.add(Registration(name, refresh, loader, check, caller.context))
+            core.refresher.add(Registration(name, refresh, check, caller.context))
         return lifetime
 
     def _state(self) -> State:

@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable
 from contextvars import Context
 from dataclasses import dataclass, field
 
-from ._background import share_variables
 from ._clock import monotonic
 from ._cluster import log
 from ._process import Process
@@ -47,7 +46,6 @@ class Refresh:
 class Registration:
     name: bytes
     refresh: Refresh
-    loader: Callable[[], object]
     check: Callable[[], Awaitable[float]]
     """Reloads the key if it is due. Returns the time until the next check."""
     context: Context
@@ -74,7 +72,6 @@ class Refresher:
         self._settings = settings
         self._runtime = runtime
         self._process = process
-        self._last_name = b""
         self._arrivals = deque[Registration]()
         self._schedule: list[Registration] = []
         self._checking: set[Registration] = set()
@@ -86,13 +83,6 @@ class Refresher:
             message = f"{REGISTRATIONS_MAX} keys are refreshed periodically; further ones are reloaded only by reads"
             self._process.warn_once("registrations", message)
             return
-        last, self._last_name = self.registered.get(self._last_name), registration.name
-        if last and last.name != registration.name and share_variables(last.loader, registration.loader):
-            self._process.warn_once(
-                "shared variables",
-                "the loaders of two refreshed keys share all their variables, so refreshes store one value for both; "
-                "in a loop, bind the key, as in `lambda id=id: select(id)`",
-            )
         self.registered.setdefault(registration.name, registration)
         self._plan(registration, min(registration.refresh.every / CHECKS_PER_PERIOD, FIRST_PAUSE_SECONDS_MAX))
         start_job(self._runtime, self._running, self._run, lambda: bool(self.registered))

@@ -151,4 +151,7 @@ class Verifier:
 
     def _log_failure(self, error: Exception, codec: Codec) -> None:
         raise_interruption(error)
+        # Messages of errors often quote data.
+        message = f"a verification failed: {type(error).__qualname__}"
+        self._process.warn_once(message, message)
         log.debug("cache %s: %s was not verified", self._settings.name, codec.subject, exc_info=True)

@@ -129,9 +129,10 @@ class Cache(BaseCache[V]):
         process of the cluster does so. While the key is registered, refreshes keep the loader and the period of the
         first call.
 
-        Refreshes run in the background, with the context variables of that call. So the loader must use nothing else
-        of its caller, and no variable that changes later, such as that of a loop. A failed refresh is logged, and
-        repeated in the next period. Without `ttl`, the time to live is at least two periods.
+        Refreshes run in the background, with the context variables of that call, and the values that its local
+        variables and those of its loop had. Objects are not copied, and the loader must use none that ends with its
+        caller. A failed refresh is logged, and repeated in the next period. Without `ttl`, the time to live is at least
+        two periods.
         """
         name, core = self._prefix + encode_key(key), self._core()
         lifetime = self._register(core, name, refresh, loader, ttl, tags)
