@@ -110,6 +110,58 @@ fn a_write_that_waits_for_a_new_owner_passes_and_a_later_relay_resets() {
 }
 
 #[test]
+fn a_role_that_may_only_create_triggers_installs_an_edited_file() {
+    let mut site = owned_site();
+    site.succeeds("uninstall");
+    site.sql("GRANT ALL ON posts, parts, part TO other");
+    site.log_in("other");
+    site.install(&format!("{BY_ID}{}", BY_ID.replace("post", "part")));
+    site.install(&BY_ID.replace("post:", "new:"));
+    site.sql(WRITES);
+    assert_eq!(site.count(&format!("{OUTBOX} WHERE name = 'new:1'")), 2);
+    assert_eq!(site.count(&format!("{OUTBOX} WHERE name IN ('post:1', 'part:1')")), 0);
+
+    site.sql(&format!("ALTER TABLE {OUTBOX} DROP CONSTRAINT {OUTBOX}_pkey, ADD PRIMARY KEY (id)"));
+    site.fails("install --upgrade", "only the owner of the tables");
+    site.succeeds("uninstall --force");
+}
+
+#[test]
+fn a_role_that_cannot_read_the_count_of_skips_says_so() {
+    let mut site = owned_site();
+    site.sql(&format!(
+        "GRANT SELECT, DELETE ON {OUTBOX} TO other; REVOKE ALL ON ALL SEQUENCES IN SCHEMA public FROM PUBLIC;
+        REVOKE INSERT ON {OUTBOX} FROM owner; {WRITES} GRANT INSERT ON {OUTBOX} TO owner"
+    ));
+    site.log_in("other");
+    let repair = "GRANT SELECT ON public.scatterhoard_skipped_cache TO other";
+    site.fails("status", repair);
+    site.sql(repair);
+    site.fails("status", "skipped entries");
+}
+
+#[test]
+fn a_role_that_may_insert_only_columns_is_repaired() {
+    let site = owned_site();
+    site.sql(&format!(
+        "REVOKE ALL ON {OUTBOX} FROM owner; GRANT SELECT, INSERT (template, name) ON {OUTBOX} TO owner"
+    ));
+    site.succeeds("install");
+    site.sql(WRITES);
+    site.succeeds("status");
+}
+
+#[test]
+fn a_role_that_a_policy_admits_appends_without_a_counter() {
+    let site = owned_site();
+    site.sql(&format!(
+        "DROP SEQUENCE scatterhoard_skipped_cache; CREATE POLICY own ON {OUTBOX} USING (current_user = 'owner');
+        ALTER TABLE {OUTBOX} ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; {WRITES}"
+    ));
+    assert_eq!(site.count(&format!("{OUTBOX} WHERE name IN ('post:', 'post:1')")), 2);
+}
+
+#[test]
 fn default_grants_hidden_entries_and_namesakes_are_reported() {
     let mut site = Site::postgres();
     site.sql(&format!(
@@ -184,4 +236,21 @@ fn a_dropped_outbox_of_sqlite_is_repaired_with_a_reset() {
     site.sql(&format!("DROP TABLE {OUTBOX}; DROP TABLE scatterhoard_templates_cache"));
     site.succeeds("install");
     assert_eq!(site.count(&format!("{OUTBOX} WHERE name = 'post:'")), 1);
+}
+
+#[test]
+fn an_installation_waits_for_a_prepared_transaction_without_blocking_writes() {
+    let mut site = Site::postgres();
+    drop(site.session("ALTER SYSTEM SET max_prepared_transactions = 1;"));
+    let postgres = site.postgres.as_mut().unwrap();
+    postgres.kill();
+    postgres.start_again();
+    let mut session =
+        site.session(&format!("{POSTS} BEGIN; DELETE FROM posts; PREPARE TRANSACTION 'open';"));
+    site.write_file(BY_ID);
+    let _installation = site.spawn("install");
+    let waiting = "pg_stat_activity WHERE wait_event = 'PgSleep'";
+    wait_until("it waits", TIMEOUT, || site.count(waiting) > 0);
+    let write = "DO 'BEGIN PERFORM pg_sleep(0.1); LOCK posts IN ROW EXCLUSIVE MODE NOWAIT; END';";
+    send(&mut session, &write.repeat(10));
 }

@@ -34,10 +34,10 @@ fn is_restricted(role: &str, command: char) -> String {
     )
 }
 
-/// A condition for a row of `pg_proc`.
+/// A condition for a row of `pg_proc`. A right for columns does not allow its lock.
 pub(super) fn can_append(names: &Names) -> String {
     format!(
-        "SELECT has_schema_privilege(proowner, o.relnamespace, 'USAGE') AND has_any_column_privilege(proowner, o.oid, 'INSERT')
+        "SELECT has_schema_privilege(proowner, o.relnamespace, 'USAGE') AND has_table_privilege(proowner, o.oid, 'INSERT')
   AND NOT {} FROM pg_class o WHERE o.oid = {}",
         is_restricted("proowner", INSERT),
         entries_id(names)
@@ -73,7 +73,7 @@ pub(in crate::outbox) async fn faults(database: &Database) -> Result<Vec<String>
         "WITH users (id, role, privilege, action) AS (
            SELECT {entries}, proowner, 'INSERT', 'the triggers cannot append to' FROM pg_proc f WHERE f.oid IN ({functions})
            AND EXISTS (SELECT FROM pg_depend WHERE refclassid = f.tableoid AND refobjid = f.oid)
-           UNION SELECT unnest(ARRAY[{entries}, {templates}]), {CURRENT_ROLE}, 'SELECT', 'this program cannot read')
+           UNION SELECT unnest(ARRAY[{entries}, {templates}, {skips}]), {CURRENT_ROLE}, 'SELECT', 'this program cannot read')
          SELECT format(action || ' %1$s: ' || fault, {TABLE}, role::regrole, o.relnamespace::regnamespace,
            privilege || CASE WHEN privilege = 'SELECT' AND o.relname = '{base}' THEN ', DELETE' ELSE '' END)
          FROM users JOIN pg_class o ON o.oid = id, LATERAL (VALUES
@@ -94,6 +94,7 @@ pub(in crate::outbox) async fn faults(database: &Database) -> Result<Vec<String>
         entries = entries_id(names),
         templates = templates_id(names),
         functions = own_functions(names),
+        skips = skips_id(names),
         base = names.base,
         insert = is_restricted("role", INSERT),
         select = is_restricted("role", SELECT),

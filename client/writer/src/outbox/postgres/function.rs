@@ -5,7 +5,7 @@
 //! takes a transaction id, and more than 64 of them slow down all sessions.
 //!
 //! So that block ends with a check that the append will work. If it would not, the function counts a skipped append, and lets
-//! the write pass. The count outlasts any repair, so a reset follows. Where it cannot count, the write fails.
+//! the write pass. The count outlasts any repair, so a reset follows. Where it cannot count, it tries to append anyway.
 
 use std::collections::BTreeSet;
 
@@ -116,12 +116,11 @@ fn skip_unless_allowed(names: &Names) -> String {
         WHERE tgname = TG_NAME AND d.deptype = 'n' AND owned.deptype = 'a'
         AND tgrelid = ANY (ARRAY(SELECT pg_partition_ancestors(TG_RELID)::oid) || TG_RELID)
         AND CASE relkind WHEN 'S' THEN has_sequence_privilege(c.oid, 'USAGE') END;
-      IF NOT FOUND THEN RAISE; END IF;
       IF skips < 100 OR mod(skips, 1000) = 0 THEN
         RAISE WARNING USING MESSAGE = 'cached values stay old, because a trigger cannot append to {}: ' || SQLERRM,
           HINT = 'Run hoard-writer outbox status.';
       END IF;
-      RETURN NULL;
+      IF FOUND THEN RETURN NULL; END IF;
     END;",
         check_append(names),
         names.base

@@ -22,6 +22,10 @@ use crate::outbox::schema::Table;
 /// Writes wait while an upgrade builds the new primary key.
 const UPGRADE_ENTRIES_MAX: usize = 100_000;
 
+/// A condition for a row of `pg_trigger`.
+const OWNS_TABLE: &str =
+    "(SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = tgrelid)";
+
 /// The treatment of an outbox in the form of release 0.1.4.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::outbox) enum OldForm {
@@ -61,7 +65,7 @@ pub(in crate::outbox) async fn drop_triggers(database: &Database) -> Result<Vec<
 /// One statement that drops all objects.
 pub(in crate::outbox) fn uninstall(names: &Names) -> String {
     let finish = drop_other_functions(names, &[]) + &names.drop_tables();
-    statement(names, "true", &[Step { plan: plan_drops(&own_triggers(names)), finish }])
+    statement(names, "true", &[Step { plan: plan_drops(names, &[], &own_triggers(names)), finish }])
 }
 
 fn was_installed(names: &Names) -> String {
@@ -98,7 +102,8 @@ END IF;",
         can_append(names),
         names.skips,
     );
-    let last = Step { plan: plan_drops(&other_triggers(names, &file.rules)), finish };
+    let last =
+        Step { plan: plan_drops(names, &file.rules, &other_triggers(names, &file.rules)), finish };
     plans.map(|plan| Step { plan, ..Step::default() }).chain(drops).chain([last]).collect()
 }
 
@@ -125,6 +130,9 @@ is_current := {};",
 fn upgrade_key(names: &Names) -> String {
     format!(
         "IF NOT is_current THEN
+  IF EXISTS (SELECT {triggers} AND NOT {OWNS_TABLE}) THEN
+    RAISE 'only the owner of the tables can replace their triggers. Run the upgrade with that role';
+  END IF;
   IF EXISTS (SELECT FROM {entries} OFFSET {UPGRADE_ENTRIES_MAX}) THEN
     RAISE 'the outbox has more than {UPGRADE_ENTRIES_MAX} entries. Let a relay empty it before the upgrade';
   END IF;
@@ -135,6 +143,7 @@ fn upgrade_key(names: &Names) -> String {
 END IF;",
         entries = names.entries,
         id = regclass(&names.entries),
+        triggers = triggers(&own_triggers(names)),
     )
 }
 
@@ -263,7 +272,7 @@ END LOOP;
         function_text = literal(&function),
         entries_id = entries_id(names),
         entries = literal(&names.entries),
-        drops = plan_drops(&replaced),
+        drops = plan_drops(names, &file.rules, &replaced),
         reset = names.append_reset(table.rule, "needs_reset AND was_installed"),
     )
 }
@@ -286,13 +295,17 @@ fn triggers(condition: &str) -> String {
     )
 }
 
-fn plan_drops(condition: &str) -> String {
+/// Only the owner of a table can drop a trigger. Another role drops its function, unless one of the `kept` rules needs that.
+fn plan_drops(names: &Names, kept: &[Rule], condition: &str) -> String {
     format!(
-        "FOR item IN SELECT tgname, tgrelid {}
+        "FOR item IN SELECT tgname, tgrelid, tgfoid, {OWNS_TABLE} OR proname = ANY ({}) AS keeps_function {}
 LOOP
   targets := targets || item.tgrelid;
-  drops := drops || concat_ws(' ', 'DROP TRIGGER IF EXISTS', quote_ident(item.tgname), 'ON', item.tgrelid::regclass);
+  drops := drops || CASE WHEN item.keeps_function
+    THEN concat_ws(' ', 'DROP TRIGGER IF EXISTS', quote_ident(item.tgname), 'ON', item.tgrelid::regclass)
+    ELSE concat_ws(' ', 'DROP FUNCTION IF EXISTS', item.tgfoid::regprocedure, 'CASCADE') END;
 END LOOP;",
+        function_names(names, kept),
         triggers(condition)
     )
 }
@@ -302,7 +315,11 @@ async fn drops_by_table(database: &Database, kept: &[Rule]) -> Result<Vec<Step>>
     let others = other_triggers(&database.names, kept);
     let sql = format!("SELECT DISTINCT tgrelid::bigint {} ORDER BY 1", triggers(&others));
     let steps = database.fetch(&sql).await?.into_iter().map(|row| Step {
-        plan: plan_drops(&format!("tgrelid = {} AND {others}", row.integer(0))),
+        plan: plan_drops(
+            &database.names,
+            kept,
+            &format!("tgrelid = {} AND {others}", row.integer(0)),
+        ),
         ..Step::default()
     });
     Ok(steps.collect())

@@ -40,7 +40,7 @@ FOREACH command IN ARRAY drops || changes LOOP EXECUTE command; END LOOP;
 EXIT;
 EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
   holders := ARRAY(SELECT virtualtransaction FROM pg_locks WHERE relation = awaited AND granted
-    AND pid <> pg_backend_pid() AND (cardinality(drops) > 0 OR mode NOT IN ('AccessShareLock', 'RowShareLock')));
+    AND pid IS DISTINCT FROM pg_backend_pid() AND (cardinality(drops) > 0 OR mode NOT IN ('AccessShareLock', 'RowShareLock')));
   LOOP
     IF clock_timestamp() > give_up_at THEN
       RAISE lock_not_available USING MESSAGE = concat('other transactions have kept ', coalesce(awaited::text, 'a table'),
