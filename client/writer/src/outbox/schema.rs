@@ -240,7 +240,7 @@ impl Database {
     pub(super) async fn ensure_installed(&self) -> Result<()> {
         ensure!(
             self.is_installed().await?,
-            "the outbox {} is not installed; run `hoard-writer outbox install`",
+            "the outbox {} is not installed; run `hoard-writer outbox install`, and then `outbox reset` if values are cached",
             self.names.entries
         );
         Ok(())
