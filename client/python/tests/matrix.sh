@@ -17,7 +17,7 @@ if (($# > 1)); then
   "$2" -m venv --clear "$dir/newest"
   "$dir/newest/bin/python" "${install[@]}" "backports.zstd; python_version < '3.14'" cloudpickle django freezegun \
     gevent gunicorn hatchling hiredis hypothesis lz4 msgspec "psycopg[binary]" pydantic pytest redis tzdata \
-    opentelemetry-exporter-prometheus
+    alembic opentelemetry-exporter-prometheus
   HOARD_TEST_EXAMPLES=2000 exec "$dir/newest/bin/python" "${pytest[@]}"
 fi
 
