@@ -13,6 +13,8 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::Cluster;
 use crate::database::Database;
 
+const DASHBOARD: &str = include_str!("../../../../docs/monitoring/libraries.json");
+
 struct SlowSource;
 
 impl DataSource<u64, u64> for SlowSource {
@@ -35,7 +37,7 @@ impl DataSource<u64, u64> for SlowSource {
 
 #[tokio::test(start_paused = true)]
 async fn the_current_exporter_shows_counts_and_durations() {
-    let recorder = PrometheusBuilder::new().build_recorder();
+    let recorder = PrometheusBuilder::new().set_buckets(&[1.0]).unwrap().build_recorder();
     let _installed = metrics_0_25::set_default_local_recorder(&recorder);
     let deadline = Instant::now() + Duration::from_secs(60);
 
@@ -74,5 +76,9 @@ async fn the_current_exporter_shows_counts_and_durations() {
         r#"writes_flush_duration_seconds_sum{sink="events"} 3"#,
     ] {
         assert!(page.contains(&format!("\nscatterhoard_{line}\n")), "{line} is not in:\n{page}");
+    }
+    for query in DASHBOARD.split("(scatterhoard_").skip(1) {
+        let (name, _labels) = query.split_once('{').unwrap();
+        assert!(page.contains(&format!("\nscatterhoard_{name}{{")), "{name} is not in:\n{page}");
     }
 }
