@@ -73,6 +73,8 @@ pub(super) struct HeldWorkerId {
     pub(super) until: Millis,
     /// Time when the write that granted the lease was sent.
     pub(super) sent: Instant,
+    /// No other generator can have taken it before this time.
+    exclusive_until: Millis,
     holder: u64,
     value: Bytes,
 }
@@ -163,7 +165,7 @@ impl<W: WallClock> WorkerIdLease<W> {
     /// Waits until a worker id that was free can be used.
     async fn wait_for_start(
         &self,
-        mut held: HeldWorkerId,
+        held: HeldWorkerId,
         free_from: Millis,
         floor: Millis,
     ) -> Result<(HeldWorkerId, IdRange), IdError> {
@@ -172,14 +174,10 @@ impl<W: WallClock> WorkerIdLease<W> {
             self.wait_until(free_from).await;
             return Ok(with_range(held, free_from.max(floor)));
         }
-        // The claim must last beyond the wait.
-        if self.renew_from(&mut held, lost_until).await? == Renewed::Kept
-            && let Later::Taken(held, range) =
-                self.wait_and_renew(Some(held), lost_until, floor).await?
-        {
-            return Ok((held, range));
+        match self.wait_and_renew(Some(held), free_from, floor).await? {
+            Later::Taken(held, range) => Ok((held, range)),
+            Later::Conflict | Later::None => Err(IdError::NoNumber),
         }
-        Err(IdError::NoNumber)
     }
 
     /// Time at which all claims on this worker id have ended that the store may have lost. Called after the own claim,
@@ -227,6 +225,13 @@ impl<W: WallClock> WorkerIdLease<W> {
         floor: Millis,
     ) -> Result<Later, IdError> {
         let Some(mut held) = claimed else { return Ok(Later::Conflict) };
+        let lost_until = self.end_of_lost_claims(held.worker_id).await?;
+        // The claim must last beyond the wait.
+        if lost_until > free_from && self.renew_from(&mut held, lost_until).await? == Renewed::Lost
+        {
+            return Err(IdError::NoNumber);
+        }
+        let free_from = free_from.max(lost_until);
         self.wait_until(free_from).await;
         // The lease started before the wait.
         match self.renew(&mut held).await? {
@@ -255,7 +260,16 @@ impl<W: WallClock> WorkerIdLease<W> {
     /// Extends the range of a leased worker id. After an error, the range is unchanged, or the next renewal
     /// detects the change.
     pub(super) async fn renew(&self, held: &mut HeldWorkerId) -> Result<Renewed, IdError> {
-        self.renew_from(held, self.now()?).await
+        if self.renew_from(held, self.now()?).await? == Renewed::Lost {
+            return Ok(Renewed::Lost);
+        }
+        // Another generator may have taken over, and a recovery may have lost its claim.
+        let is_late = self.now()?.after(CLOCK_SKEW_MAX) >= held.exclusive_until;
+        if is_late && self.end_of_lost_claims(held.worker_id).await? > self.now()? {
+            return Ok(Renewed::Lost);
+        }
+        held.exclusive_until = held.until;
+        Ok(Renewed::Kept)
     }
 
     async fn renew_from(&self, held: &mut HeldWorkerId, from: Millis) -> Result<Renewed, IdError> {
@@ -346,7 +360,9 @@ impl<W: WallClock> WorkerIdLease<W> {
             Err(Error::InDoubt(_)) => self.register.read(&key).await?.as_ref() == Some(&new),
             Err(error) => return Err(error.into()),
         };
-        Ok(is_ours.then_some(HeldWorkerId { worker_id, until, sent, holder, value: new }))
+        let held =
+            HeldWorkerId { worker_id, until, sent, exclusive_until: until, holder, value: new };
+        Ok(is_ours.then_some(held))
     }
 
     /// Time to wait before a worker id without a key is used.

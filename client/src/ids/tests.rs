@@ -363,6 +363,29 @@ async fn no_id_is_issued_twice_after_a_recovery_has_lost_a_claim() {
     assert!(began.elapsed() < seconds(1), "one wait counts for all generators");
 }
 
+#[tokio::test(start_paused = true)]
+async fn no_id_is_issued_twice_after_a_recovery_has_restored_an_ended_claim() {
+    let store: Arc<Store> = Arc::default();
+    let machines: Vec<_> = (1..=2).map(|seed| Machine::of(&store, seed)).collect();
+    let first = machines[0].lease(&config()).await.expect("a number");
+    machines[0].process.pause();
+    sleep(seconds(30)).await;
+    let replica = store.replica();
+    let second = machines[1].lease(&config()).await.expect("a number");
+    machines[1].process.pause();
+    store.recover_from(replica);
+    machines[0].process.resume();
+
+    let mut issued = BTreeSet::new();
+    for _ in 0..1000 {
+        for id in first.try_next().into_iter().chain(second.try_next()) {
+            assert!(issued.insert(id), "{id} twice");
+        }
+        sleep(Duration::from_millis(20)).await;
+    }
+    first.next().await.expect("another number");
+}
+
 proptest! {
     #[test]
     fn an_id_is_converted_to_numbers_and_ordered_texts(bits in 0_u64..1 << 63, shift in 1..63) {
