@@ -3,7 +3,7 @@
 //! Even without a cycle in the data, this can happen in two ways:
 //! - A batch holds several keys, and its loader needs one of them, or a key of a batch that needs one of them.
 //!   That batch may be in another process, so only a timeout detects it. The time does not count while the
-//!   [wait-for graph](super::wait_graph) shows that the load is only slow.
+//!   [wait-for graph](super::wait_graph) shows that the load is only slow, for up to half the hard timeout.
 //! - During an outage, the outer loads hold all permits.
 //!
 //! Then the nested call withdraws its requests from the load tasks, and *bypasses* them: it runs its own loader,
@@ -168,6 +168,8 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
             return false;
         }
         let wait_max = WAIT_MAX.min(self.levels.settings.timeout_hard / 4);
+        // The graph does not show a load that waits for a connection which this batch holds.
+        let deadline = Instant::now() + self.levels.settings.timeout_hard / 2;
         let mut suspected_since = Instant::now();
         let mut pause = PAUSE_MIN;
         loop {
@@ -181,6 +183,7 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
             if held_count > 0
                 || has_permit && self.degraded_loads.available_permits() == 0
                 || is_suspected && (has_stalled || suspected_since.elapsed() >= wait_max)
+                || is_in_batch && Instant::now() >= deadline
             {
                 return true;
             }

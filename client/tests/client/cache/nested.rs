@@ -1,11 +1,13 @@
 //! Tests of loads that depend on other loads. The parent of a key is its tenth, and its value is its depth.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, join_all};
 use scatterhoard_client::Cache;
 use scatterhoard_client::cache::LoadError;
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::world::{MS, World, load_by};
@@ -87,6 +89,23 @@ async fn a_cycle_in_the_data_fails_after_few_loads() {
     let cache = World::new().process().cache.cache().clone();
     assert!(depth(cache.clone(), 10, |key| key ^ 1).await.is_err());
     assert!(cache.stats().counts().loads <= 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_succeeds_if_it_holds_the_connection_that_a_nested_load_needs() {
+    let cache = World::new().process().cache.cache().clone();
+    let pool = Arc::new(Semaphore::new(1));
+    let connection = pool.acquire().await.unwrap();
+    let other_pool = Arc::clone(&pool);
+    let other = cache.get_or_load(&1, async move || other_pool.acquire().await.map(|_| Some(1)));
+    let batch = async {
+        let result = depths(&cache, vec![10, 11]).await;
+        drop(connection);
+        result
+    };
+    let (other, batch) = tokio::join!(other, batch);
+    assert_eq!(batch.unwrap(), [2, 2]);
+    assert_eq!(other.unwrap().as_deref(), Some(&1));
 }
 
 #[tokio::test(start_paused = true)]
