@@ -162,7 +162,7 @@ pub(super) async fn inspect_table<'a>(
     let sql = format!(
         "SELECT name, target::text, CASE WHEN t.oid IS NULL THEN 'missing' WHEN tgenabled NOT IN ('O', 'A') THEN 'disabled' \
          WHEN NOT (SELECT {} FROM pg_proc f WHERE f.oid = tgfoid) THEN 'outdated: its function does not reach the outbox' END, \
-         t.xmin::text::bigint FROM ({}) AS needed LEFT JOIN pg_trigger t ON tgrelid = target AND tgname = name \
+         t.xmin::text::bigint, tgenabled::text FROM ({}) AS needed LEFT JOIN pg_trigger t ON tgrelid = target AND tgname = name \
          ORDER BY depth, target, name",
         appends_here(&database.names),
         needed_triggers(&table_id(database, rule), &function::name(&database.names, rule))
@@ -171,6 +171,13 @@ pub(super) async fn inspect_table<'a>(
     let text = join(rows.iter().filter_map(|row| row.optional_integer(3)), " ");
     if !text.is_empty() {
         found.stamps.push(Stamp { cause: Cause::Triggers, rule: Some(rule), text });
+    }
+    if rows.iter().any(|row| row.text(4) == "O") {
+        found.warnings.push(format!(
+            "the triggers of table {} miss subscriptions, and sessions with session_replication_role = replica; \
+             run `outbox install --upgrade` as its owner",
+            rule.name
+        ));
     }
     if rule.schema.is_none() {
         found.warnings.extend(namesakes(database, rule).await?);

@@ -229,6 +229,18 @@ fn an_installation_that_is_killed_at_any_step_loses_no_entry() {
 }
 
 #[test]
+fn triggers_that_miss_replicated_writes_are_reported_and_repaired() {
+    let site = Site::postgres();
+    site.sql(POSTS);
+    site.install(BY_ID);
+    site.sql("ALTER TABLE posts ENABLE TRIGGER USER");
+    site.warns("status", "session_replication_role");
+    site.succeeds("install");
+    assert_eq!(site.count("pg_trigger WHERE tgenabled <> 'A'"), 0);
+    assert_eq!(site.count(&format!("{OUTBOX} WHERE name = 'post:'")), 1);
+}
+
+#[test]
 fn a_dropped_outbox_of_sqlite_is_repaired_with_a_reset() {
     let site = Site::sqlite();
     site.sql(POSTS);

@@ -44,6 +44,7 @@ fn changed_columns_and_a_promotion_cause_a_warning_or_a_reset() {
     fs::write(site.postgres_folder().join("standby.signal"), "").unwrap();
     site.postgres.as_mut().unwrap().kill();
     site.postgres.as_mut().unwrap().start_again();
+    site.fails("status", "standby");
     drop(site.session("SELECT pg_promote();"));
     site.wait_until_removed("post:1");
     wait_for_count(&warning, "resets_omitted", "failover", 1);

@@ -246,7 +246,8 @@ fn install_table(names: &Names, file: &File, table: &Table<'_>) -> String {
 {install_function}
 IF needs_reset THEN targets := targets || {table_id}; END IF;
 kept := ARRAY[]::oid[];
-FOR item IN SELECT needed.*, t.oid, tgenabled IN ('O', 'A') AS is_enabled FROM ({needed}) AS needed
+FOR item IN SELECT needed.*, t.oid,
+  tgenabled = 'A' OR tgenabled = 'O' AND NOT (is_current AND pg_has_role(relowner, 'USAGE')) AS is_enabled FROM ({needed}) AS needed
   LEFT JOIN pg_trigger t ON tgrelid = target AND tgname = name AND tgfoid = to_regprocedure({function_text})
   AND (NOT is_current OR is_inherited AND tgqual IS NOT NULL
     OR EXISTS (SELECT FROM pg_depend WHERE classid = t.tableoid AND objid = t.oid AND refobjid = {entries_id}))
