@@ -279,7 +279,11 @@ fn files_that_are_deleted_under_a_running_node_are_written_again() {
 /// The steps of "Files that were set aside" in the manual.
 #[test]
 fn the_keys_of_the_only_newer_folder_can_be_read_from_its_set() {
-    let mut stored = Stored::of_binary(hoard_path(), 3, "always", &["--replace-after", "5s"]);
+    // Copies from the middle of a split, or without the last voters, would rightly wait for the third folder.
+    let flags = ["--replace-after=5s", "--partitions=1"];
+    let mut stored = Stored::of_binary(hoard_path(), 3, "always", &flags);
+    stored.open(0, 0).run("SET other older");
+    stored.make_durable("everysec");
     let names =
         [0, 1, 2].map(|node| stored.cluster.status(node)["name"].as_str().unwrap().to_owned());
     for node in [1, 2] {
