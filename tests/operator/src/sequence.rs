@@ -1,0 +1,333 @@
+//! The input of a run: a setup and acts, and their random selection.
+
+use std::fmt;
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+use crate::DiskState;
+
+const ACTS_COUNT_MAX: usize = 8;
+
+/// The value of `--fsync`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// No data folders.
+    Off,
+    /// `snapshot`.
+    Snapshot,
+    /// `everysec`.
+    EverySecond,
+    /// `always`.
+    Always,
+}
+
+/// The names of nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Names {
+    /// No `--name`.
+    Default,
+    /// `--name`, which a copy keeps.
+    Fixed,
+    /// Also `--exclusive-name`.
+    Exclusive,
+}
+
+/// The address of a node that starts again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Addresses {
+    /// Its last one, except in a [`Kind::Move`].
+    Kept,
+    /// One that was never used.
+    Fresh,
+    /// Any that is free. Copies share the pool if they have a [separate](Identity::Separate) secret or name: the manual demands that.
+    Reused,
+}
+
+/// The value of `--join`. A node with an empty volume always gets a running node, or all nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JoinList {
+    /// The addresses that all nodes have at the start of this one.
+    Complete,
+    /// The same, on a second network.
+    SecondNetwork,
+    /// The address of the oldest node.
+    OneSeed,
+    /// The first address of the first node, for ever.
+    Stale,
+    /// Nothing.
+    Empty,
+    /// The names of the first three pods and of their service, which lag behind.
+    Dns,
+}
+
+/// The secret, or the name of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Identity {
+    /// No node has one.
+    Absent,
+    /// Copies keep it.
+    Shared,
+    /// Copies get another one.
+    Separate,
+}
+
+/// The way in which a cluster is deployed.
+#[derive(Clone, Copy, Debug)]
+pub struct Setup {
+    /// The first number of nodes.
+    pub nodes_count: usize,
+    /// `--replicas`.
+    pub replicas: usize,
+    /// `--min-replicas`.
+    pub replicas_min: usize,
+    /// `--fsync`.
+    pub mode: Mode,
+    /// `--replace-after`.
+    pub replace_after: Duration,
+    /// The names of nodes.
+    pub names: Names,
+    /// The addresses of nodes.
+    pub addresses: Addresses,
+    /// `--join`.
+    pub join: JoinList,
+    /// `--secret-file`.
+    pub secret: Identity,
+    /// `--cluster-name`.
+    pub cluster_name: Identity,
+    /// The cluster version before an upgrade. Earlier ones promise less.
+    pub version: u16,
+    /// If true, the controller's leader is paused more often than once per `--replace-after`, until the acts have ended.
+    pub has_elections: bool,
+}
+
+/// The way in which processes end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outage {
+    /// `SIGTERM`.
+    Stop,
+    /// `SIGKILL`.
+    Kill,
+    /// The host loses its power.
+    PowerCut,
+}
+
+/// The nodes of an act. A number selects the first one among those that exist then.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Who {
+    /// A single node.
+    One(usize),
+    /// The leader of the controller.
+    Leader,
+    /// A majority, or one of two nodes.
+    Most(usize),
+    /// The whole cluster.
+    All,
+}
+
+/// The effect of an act on its nodes, from the beginning to the end of its span.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// They are down.
+    Restart,
+    /// All nodes end, and only the others start at once.
+    StartLate,
+    /// They are down, and return at other addresses.
+    Move,
+    /// They are down, and return with empty volumes.
+    Wipe,
+    /// All folders are copied for staging: after a clean stop, or with any other outage while the nodes run.
+    Copy,
+    /// The same, but the copies start in a network that is connected later.
+    IsolatedCopy,
+    /// Their folders are saved. At the end, all nodes end, and these start first, with the saved folders.
+    Restore,
+    /// The first of them is drained.
+    Drain,
+    /// A node is added.
+    Add,
+    /// They are cut off, and given up with `--ended`. With an outage other than a kill, they restart meanwhile.
+    GiveUp,
+    /// They reach no other node.
+    Cut,
+    /// The controller's leader stands still for longer than an election takes.
+    PauseLeader,
+    /// Their disks have a fault.
+    HarmDisk(DiskState),
+    /// `hoard replicas`.
+    Replicas(usize),
+    /// They restart with the latest release, as all nodes do from then on.
+    Upgrade,
+}
+
+/// One act of the operator. Its times are in percent of `--replace-after`.
+#[derive(Clone, Copy, Debug)]
+pub struct Act {
+    /// The effect.
+    pub kind: Kind,
+    /// The nodes.
+    pub who: Who,
+    /// The way in which it ends processes.
+    pub outage: Outage,
+    /// The time of its beginning.
+    pub at: u32,
+    /// The time from its beginning to its end.
+    pub span: u32,
+    /// The number of times that it occurs in quick succession.
+    pub count: u32,
+    /// If true, it applies to the copies, if these exist.
+    pub is_for_copies: bool,
+}
+
+/// The input of a run.
+#[derive(Clone, Debug)]
+pub struct Sequence {
+    /// The seed of the small choices, such as that of an address.
+    pub seed: u64,
+    /// The deployment.
+    pub setup: Setup,
+    /// The acts, in the order of their beginnings.
+    pub acts: Vec<Act>,
+}
+
+fn pick<T: Copy>(rng: &mut StdRng, values: &[(T, u32)]) -> T {
+    values.choose_weighted(rng, |it| it.1).expect("there are weights").0
+}
+
+impl Sequence {
+    /// Draws a sequence. The variable `ACTS=0,2` keeps only the acts with these numbers, to narrow a failure down.
+    #[must_use]
+    pub fn draw(seed: u64) -> Self {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let setup = Setup::draw(rng);
+        let mut acts = Vec::new();
+        for _ in 0..rng.random_range(1..=ACTS_COUNT_MAX) {
+            acts.push(Act::draw(rng, setup.mode, acts.last().copied()));
+        }
+        if let Ok(kept) = std::env::var("ACTS") {
+            let numbers = kept.split(',').map(|it| it.parse::<usize>().expect("ACTS has numbers"));
+            acts = numbers.map(|it| acts[it]).collect();
+        }
+        Self { seed, setup, acts }
+    }
+}
+
+impl Setup {
+    /// Three nodes on hosts with fixed addresses.
+    pub const PLAIN: Self = Self {
+        nodes_count: 3,
+        replicas: 3,
+        replicas_min: 1,
+        mode: Mode::EverySecond,
+        replace_after: Duration::from_secs(10),
+        names: Names::Fixed,
+        addresses: Addresses::Kept,
+        join: JoinList::Complete,
+        secret: Identity::Absent,
+        cluster_name: Identity::Absent,
+        version: u16::MAX,
+        has_elections: false,
+    };
+
+    fn draw(rng: &mut StdRng) -> Self {
+        use JoinList::{Complete, Dns, Empty, OneSeed, SecondNetwork, Stale};
+        use Mode::{Always, EverySecond, Off, Snapshot};
+        let identities = [(Identity::Absent, 1), (Identity::Shared, 1), (Identity::Separate, 1)];
+        let addresses = [(Addresses::Kept, 4), (Addresses::Fresh, 3), (Addresses::Reused, 3)];
+        let lists =
+            [(Complete, 3), (SecondNetwork, 1), (OneSeed, 1), (Stale, 2), (Empty, 1), (Dns, 4)];
+        Self {
+            nodes_count: pick(rng, &[(1, 1), (2, 2), (3, 9), (4, 3), (5, 1)]),
+            replicas: pick(rng, &[(1, 1), (2, 1), (3, 8)]),
+            mode: pick(rng, &[(Off, 2), (Snapshot, 1), (EverySecond, 3), (Always, 4)]),
+            names: pick(rng, &[(Names::Default, 1), (Names::Fixed, 1), (Names::Exclusive, 1)]),
+            addresses: pick(rng, &addresses),
+            join: pick(rng, &lists),
+            secret: pick(rng, &identities),
+            cluster_name: pick(rng, &identities),
+            has_elections: rng.random_ratio(1, 6),
+            ..Self::PLAIN
+        }
+    }
+
+    pub(crate) fn has_folders(&self) -> bool {
+        self.mode != Mode::Off
+    }
+
+    /// Returns true if copies and originals refuse each other.
+    pub(crate) fn separates_copies(&self) -> bool {
+        [self.secret, self.cluster_name].contains(&Identity::Separate)
+    }
+
+    pub(crate) fn time(&self, percent: u32) -> Duration {
+        self.replace_after * percent / 100
+    }
+}
+
+impl Kind {
+    pub(crate) fn needs_folders(self) -> bool {
+        matches!(self, Self::Copy | Self::IsolatedCopy | Self::Restore | Self::HarmDisk(_))
+    }
+}
+
+impl Act {
+    /// The time from one of its beginnings to the next. The rest lets a node join.
+    pub(crate) fn period(&self) -> u32 {
+        self.span + 13
+    }
+
+    fn draw(rng: &mut StdRng, mode: Mode, previous: Option<Self>) -> Self {
+        let mut kinds = vec![
+            (Kind::Restart, 6),
+            (Kind::StartLate, 3),
+            (Kind::Move, 4),
+            (Kind::Wipe, 2),
+            (Kind::Copy, 3),
+            (Kind::IsolatedCopy, 1),
+            (Kind::Restore, 1),
+            (Kind::Drain, 3),
+            (Kind::Add, 1),
+            (Kind::GiveUp, 2),
+            (Kind::Cut, 3),
+            (Kind::PauseLeader, 1),
+            (Kind::HarmDisk(DiskState::Hanging), 3),
+            (Kind::HarmDisk(DiskState::Full), 1),
+            (Kind::Replicas(1), 2),
+            (Kind::Replicas(2), 1),
+            (Kind::Replicas(3), 2),
+            (Kind::Upgrade, 1),
+        ];
+        kinds.retain(|it| mode != Mode::Off || !it.0.needs_folders());
+        let kind = pick(rng, &kinds);
+        let first = rng.random_range(0..60);
+        let most = (Who::Most(first), if kind == Kind::GiveUp { 20 } else { 2 });
+        let count = pick(rng, &[(1, 8), (2, 1), (5, 2)]);
+        let spans = [(0, 4), (4, 60), (110, 220), (320, 380)];
+        let (span_min, span_max) = spans[if count > 1 { 0 } else { rng.random_range(0..4) }];
+        // It begins just after the previous one, during it, just after its end, or when the cluster has had time to recover.
+        let at = previous.map_or(0, |it| {
+            let length = it.period() * (it.count - 1) + it.span;
+            let delays =
+                [(0, 1), (rng.random_range(0..=length), 1), (length, 1), (length + 180, 3)];
+            it.at + pick(rng, &delays) + rng.random_range(0..15)
+        });
+        Self {
+            kind,
+            who: pick(rng, &[(Who::One(first), 6), (Who::Leader, 2), most, (Who::All, 2)]),
+            outage: pick(rng, &[(Outage::Stop, 2), (Outage::Kill, 1), (Outage::PowerCut, 1)]),
+            at,
+            span: rng.random_range(span_min..span_max),
+            count,
+            is_for_copies: rng.random_ratio(1, 4),
+        }
+    }
+}
+
+impl fmt::Display for Sequence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.setup)?;
+        self.acts.iter().enumerate().try_for_each(|(number, act)| write!(f, "\n{number}: {act:?}"))
+    }
+}
