@@ -42,7 +42,8 @@ struct Episode {
     began_at: Duration,
     /// The worst harm of each node.
     harms: BTreeMap<usize, Harm>,
-    has_moves: bool,
+    /// The node of each move.
+    moves: Vec<usize>,
     /// A moved folder has a `--join` through which it cannot return.
     has_stray_folder: bool,
     /// The nodes that the other ones have given up.
@@ -101,9 +102,9 @@ impl Promises {
         episode.is_severe |= is_lower && !is_probed && !episode.harms.is_empty();
     }
 
-    pub(crate) fn record_move(&mut self, now: Duration, can_return: bool) {
+    pub(crate) fn record_move(&mut self, now: Duration, node: usize, can_return: bool) {
         let episode = self.episode(now);
-        episode.has_moves = true;
+        episode.moves.push(node);
         episode.has_stray_folder |= !can_return;
     }
 
@@ -182,7 +183,7 @@ impl Promises {
     }
 
     /// The reason for which the cluster may wait for an operator when all its nodes run again.
-    pub(crate) fn deliberate_wait(&self) -> Option<&'static str> {
+    pub(crate) fn deliberate_wait(&self, nodes: &[usize]) -> Option<&'static str> {
         let episode = self.episode.as_ref()?;
         let worst = episode.harms.values().max().copied();
         let Setup { names, join, version, .. } = self.setup;
@@ -196,12 +197,14 @@ impl Promises {
             Some("a fork, or the loss of most data")
         } else if worst == Some(Harm::Lost) {
             Some("a lost node may have had the only vote or writes")
-        } else if !episode.has_moves {
+        } else if episode.moves.is_empty() {
             None
         } else if !lists_all || version < WITH_ANCESTRY {
             Some("moved folders may not find each other")
         } else {
-            (names != Names::Exclusive).then_some("nothing proves the end of moved nodes")
+            let is_clean = worst == Some(Harm::Stopped) && episode.moves == nodes;
+            (names != Names::Exclusive && !is_clean)
+                .then_some("nothing proves the end of moved nodes")
         }
     }
 

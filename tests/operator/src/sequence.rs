@@ -203,7 +203,9 @@ impl Sequence {
         let rng = &mut StdRng::seed_from_u64(seed);
         let setup = Setup::draw(rng);
         let mut acts = Vec::new();
-        for _ in 0..rng.random_range(1..=ACTS_COUNT_MAX) {
+        // Short sequences are cheaper, and leave more promises to check.
+        let count_max = rng.random_range(2..=ACTS_COUNT_MAX);
+        for _ in 0..rng.random_range(2..=count_max) {
             acts.push(Act::draw(rng, setup.mode, acts.last().copied()));
         }
         if let Ok(kept) = std::env::var("ACTS") {

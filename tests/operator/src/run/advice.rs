@@ -25,7 +25,7 @@ impl Run<'_> {
             if self.pass_until(self.patience(), |it| it.sides[side].promises.is_whole()) {
                 return true;
             }
-            match self.sides[side].promises.deliberate_wait() {
+            match self.sides[side].promises.deliberate_wait(&self.sides[side].nodes()) {
                 Some(reason) => self.report.count(&reason.replace(',', ""), 1),
                 None => self.fail(side, Check::Repair, "it does not repair itself"),
             }

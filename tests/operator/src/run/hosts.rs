@@ -81,7 +81,7 @@ impl Run<'_> {
             let join = &cluster.machines[&node].join;
             let is_unchanged = *join == before[&node].join && self.setup.version >= WITH_MOVES;
             let can_return = join.is_empty() || is_unchanged || cluster.reaches_other(node, join);
-            cluster.promises.record_move(self.site.now(), can_return);
+            cluster.promises.record_move(self.site.now(), node, can_return);
         }
     }
 
