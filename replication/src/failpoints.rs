@@ -242,6 +242,8 @@ pub enum Payload<'a> {
     Membership {
         /// Voters.
         voters: Vec<ReplicaId>,
+        /// The voters of each half.
+        halves: Vec<Vec<ReplicaId>>,
         /// Learners.
         learners: Vec<ReplicaId>,
     },

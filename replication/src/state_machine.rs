@@ -341,6 +341,9 @@ fn trace_payload(payload: &EntryPayload<Payload, Membership>) -> failpoints::Pay
         EntryPayload::Normal(payload) => failpoints::Payload::Normal(&payload.0),
         EntryPayload::Membership(membership) => failpoints::Payload::Membership {
             voters: membership.voter_ids().collect(),
+            halves: Vec::from_iter(
+                membership.get_joint_config().iter().map(|it| it.iter().copied().collect()),
+            ),
             learners: membership.non_write_voter_ids().collect(),
         },
     }

@@ -94,6 +94,8 @@ pub struct Cluster {
     invariants: Invariants,
     armed_pause: Option<ArmedPause>,
     planned_outage: Option<PlannedOutage>,
+    /// See [`Self::try_recoveries_at_changes`].
+    tries_recoveries: bool,
     turn_work_max: usize,
     /// Determines the order in which processes run.
     rng: StdRng,
@@ -689,6 +691,11 @@ impl Cluster {
         self.wait_for_event(timeout, Invariants::handed_over_by)
     }
 
+    /// Runs until a node takes a step of a change of voters or members; returns it as above.
+    pub fn wait_for_change(&mut self, timeout: Duration) -> Option<usize> {
+        self.wait_for_event(timeout, Invariants::changed_by)
+    }
+
     fn wait_for_event(
         &mut self,
         timeout: Duration,
@@ -841,7 +848,7 @@ impl Cluster {
         self.app_hosts.iter().for_each(|host| host.step(TICK));
         self.step_outage();
         self.step_pauses();
-        self.invariants.assert_no_violation();
+        self.invariants.assert_no_violation(self);
     }
 
     /// Returns the reason why the cluster is not settled; `None` if it is.

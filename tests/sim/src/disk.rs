@@ -75,7 +75,7 @@ pub struct SimDisk(Arc<Mutex<State>>);
 
 struct State {
     files: Files,
-    /// The sets of files that were set aside. Each appears in one step, and takes no space.
+    /// The sets of files that were set aside. Each appears in one step.
     sets: BTreeMap<String, SimDisk>,
     rng: StdRng,
     latency: Range<Duration>,
@@ -87,8 +87,12 @@ struct State {
 }
 
 impl State {
+    fn used_bytes(&self) -> u64 {
+        self.files.used_bytes() + self.sets.values().map(SimDisk::used_bytes).sum::<u64>()
+    }
+
     fn free_bytes(&self) -> u64 {
-        self.capacity_bytes.saturating_sub(self.files.used_bytes())
+        self.capacity_bytes.saturating_sub(self.used_bytes())
     }
 
     fn is_frozen(&self) -> bool {
@@ -134,6 +138,13 @@ impl SimDisk {
         copy
     }
 
+    /// Another disk with the least content that a power cut would leave. This draws no random number.
+    pub(super) fn synced_part(&self) -> Self {
+        let copy = Self::new(0);
+        copy.0.lock().files = self.0.lock().files.synced_part();
+        copy
+    }
+
     /// Begins a fault, instead of the present one.
     pub fn fail(&self, fault: DiskFault) {
         self.0.lock().fault = Some(fault);
@@ -152,7 +163,7 @@ impl SimDisk {
     /// Changes the size of the disk so that this much is free.
     pub fn set_free_bytes(&self, bytes: u64) {
         let mut state = self.0.lock();
-        state.capacity_bytes = state.files.used_bytes() + bytes;
+        state.capacity_bytes = state.used_bytes() + bytes;
     }
 
     /// Ends the fault, and restores speed and size.
@@ -181,10 +192,10 @@ impl SimDisk {
         self.0.lock().sets.values().cloned().collect()
     }
 
-    /// The size of all files.
+    /// The size of all files, including those that were set aside.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
-        self.0.lock().files.used_bytes()
+        self.0.lock().used_bytes()
     }
 
     /// Changes a file durably, as a defect or another program would.

@@ -13,11 +13,13 @@ mod leaders;
 mod lease;
 mod memberships;
 mod no_premature_drop;
+mod recoverable;
 mod replica_ids;
 mod replicas;
 mod reshapes;
 mod slices;
 mod versions;
+mod voter_changes;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -28,13 +30,14 @@ use std::time::Duration;
 
 use scatterhoard_check::failure::Failure;
 use scatterhoard_replication::failpoints::{
-    self, Failpoint, GroupIncarnation, Observer, TraceEvent,
+    self, Failpoint, GroupIncarnation, Observer, Payload, TraceEvent,
 };
 use scatterhoard_ring::{ClusterVersion, GroupId, ReplicaId};
 
 use super::clock::elapsed;
 use super::process;
 pub use coverage::Coverage;
+pub(super) use recoverable::Hosts;
 
 /// Longer than a round trip without faults. If nodes ignore this time, they treat the links as they treat loopback.
 const HEALTHY_ROUND_TRIP: Duration = Duration::from_millis(20);
@@ -77,11 +80,14 @@ struct State {
     /// The host that last acknowledged a write. The next field: the host that last began a handover.
     acknowledged_by: Option<usize>,
     handed_over_by: Option<usize>,
+    /// The host with the last step of a change of voters or members.
+    changed_by: Option<usize>,
     /// A host, and the group whose next entry fails there.
     failing_core: Option<(usize, GroupId)>,
     has_slow_links: bool,
     handovers: handovers::Handovers,
     memberships: memberships::Memberships,
+    recoverable: recoverable::Recoverable,
     replicas: replicas::Replicas,
     versions: versions::Versions,
     violations: Vec<String>,
@@ -99,6 +105,7 @@ fn invariants() -> Vec<Box<dyn Invariant>> {
         Box::new(reshapes::Reshapes::default()),
         Box::new(slices::Slices::default()),
         Box::new(versions::ActiveVersions::default()),
+        Box::new(voter_changes::VoterChanges::default()),
     ]
 }
 
@@ -112,10 +119,12 @@ impl Invariants {
             evictions: BTreeMap::new(),
             acknowledged_by: None,
             handed_over_by: None,
+            changed_by: None,
             failing_core: None,
             has_slow_links,
             handovers: handovers::Handovers::default(),
             memberships: memberships::Memberships::default(),
+            recoverable: recoverable::Recoverable::default(),
             replicas: replicas::Replicas::default(),
             versions: versions::Versions::default(),
             violations: Vec::new(),
@@ -130,6 +139,7 @@ impl Invariants {
         let mut state = self.0.borrow_mut();
         state.invariants = invariants();
         state.memberships = memberships::Memberships::default();
+        state.recoverable = recoverable::Recoverable::default();
         state.replicas = replicas::Replicas::default();
         state.versions = versions::Versions::default();
     }
@@ -162,8 +172,16 @@ impl Invariants {
     /// # Panics
     /// If one has.
     #[track_caller]
-    pub(super) fn assert_no_violation(&self) {
-        let broken = std::mem::take(&mut self.0.borrow_mut().violations);
+    pub(super) fn assert_no_violation(&self, hosts: &dyn Hosts) {
+        let mut state = self.0.borrow_mut();
+        let mut broken = std::mem::take(&mut state.violations);
+        if !state.invariants.is_empty() {
+            match state.recoverable.check(hosts) {
+                Ok(0) => {}
+                Ok(count) => state.counts.add_many("recoveries tried", count),
+                Err(reason) => broken.push(format!("at {:.3}: {reason}", elapsed().as_secs_f64())),
+            }
+        }
         assert!(
             broken.is_empty(),
             "{} an invariant is broken: {}",
@@ -229,10 +247,16 @@ impl Invariants {
         self.0.borrow().handed_over_by
     }
 
+    /// The host with a step of a change of voters or members since [`Self::reset_last_events`].
+    pub(super) fn changed_by(&self) -> Option<usize> {
+        self.0.borrow().changed_by
+    }
+
     pub(super) fn reset_last_events(&self) {
         let mut state = self.0.borrow_mut();
         state.acknowledged_by = None;
         state.handed_over_by = None;
+        state.changed_by = None;
     }
 
     /// Lets the next entry of a group fail on a host, or none. Returns true if an earlier request is still open.
@@ -263,6 +287,11 @@ impl Observer for Invariants {
         match event {
             TraceEvent::Acknowledged { .. } => state.acknowledged_by = Some(host),
             TraceEvent::TransfersLeadership { .. } => state.handed_over_by = Some(host),
+            TraceEvent::Applied { payload: Payload::Membership { .. }, .. }
+            | TraceEvent::MapChanged { .. }
+            | TraceEvent::Bootstrapped { .. }
+            | TraceEvent::Installed { .. }
+            | TraceEvent::Dropped { .. } => state.changed_by = Some(host),
             TraceEvent::Evicted { key } => {
                 state.evictions.entry(key.to_vec()).or_default().push(elapsed())
             }
@@ -274,6 +303,7 @@ impl Observer for Invariants {
             counts,
             handovers,
             memberships,
+            recoverable,
             replicas,
             versions,
             violations: broken,
@@ -283,6 +313,7 @@ impl Observer for Invariants {
             ProcessId { host, process_number: process_numbers.get(&host).copied().unwrap_or(0) };
         counts.on_event(event);
         memberships.on_event(process, event);
+        recoverable.on_event(process, event);
         replicas.on_event(process, event);
         let invariants = invariants.iter_mut().map(|invariant| &mut **invariant);
         for invariant in invariants.chain([handovers as &mut dyn Invariant, versions]) {

@@ -219,6 +219,7 @@ impl ClusterBuilder {
             has_leaving_member: false,
             armed_pause: None,
             planned_outage: None,
+            tries_recoveries: false,
             turn_work_max: 0,
             rng: StdRng::seed_from_u64(seed),
             killed_cores_count: 0,

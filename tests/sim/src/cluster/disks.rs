@@ -1,13 +1,16 @@
 //! The disks of nodes, outages of several nodes, and the operator's commands for persistence.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Invariant;
-use scatterhoard_ring::PersistenceMode;
+use scatterhoard_node::storage::Inspection;
+use scatterhoard_ring::{ClusterMap, Member, NodeId, PersistenceMode};
 
 use super::{Cluster, MONITOR_HOST, Task};
 use crate::disk::OperationLimit;
+use crate::invariants::{Hosts, ProcessId};
 use crate::{Port, ProcessState, SimDisk, status};
 
 /// The way in which processes end.
@@ -29,7 +32,26 @@ pub(super) struct PlannedOutage {
     happened_at: Option<Duration>,
 }
 
+impl Hosts for Cluster {
+    fn runs(&self, process: ProcessId) -> bool {
+        self.host(process.host).runs_process(process.process_number)
+    }
+
+    fn synced_folders(&self, map: &ClusterMap) -> BTreeMap<NodeId, Inspection> {
+        let folder = |member: &Member| {
+            let host = self.hosts.iter().find(|it| it.peer() == member.endpoints.peer)?;
+            Some((member.node, host.disk()?.synced_part().inspect().ok()?))
+        };
+        map.members.values().filter(|_| self.tries_recoveries).filter_map(folder).collect()
+    }
+}
+
 impl Cluster {
+    /// Lets `invariants/recoverable.rs` read all folders at each change. Each must stay on its host, undamaged and small.
+    pub fn try_recoveries_at_changes(&mut self) {
+        self.tries_recoveries = true;
+    }
+
     /// The disk of a node.
     ///
     /// # Panics

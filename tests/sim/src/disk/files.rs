@@ -120,6 +120,16 @@ impl Files {
         self.unsynced_changes.clear();
     }
 
+    pub(super) fn synced_part(&self) -> Self {
+        let mut part = Self::default();
+        for (name, inode) in &self.synced_names {
+            let File { bytes, synced_length } = &self.files[inode.0];
+            let copy = part.create(name);
+            part.file(copy).bytes = bytes[..*synced_length].to_vec();
+        }
+        part
+    }
+
     /// Keeps a random part of everything that is not synced. Returns true if there was any such thing.
     pub(super) fn lose_power(&mut self, rng: &mut StdRng) -> bool {
         let mut had_unsynced = !self.unsynced_changes.is_empty();

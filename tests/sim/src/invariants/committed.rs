@@ -101,7 +101,7 @@ fn digest(payload: &Payload<'_>) -> u64 {
     match payload {
         Payload::Blank => 0_u8.hash(&mut hasher),
         Payload::Normal(bytes) => (1_u8, bytes).hash(&mut hasher),
-        Payload::Membership { voters, learners } => (2_u8, voters, learners).hash(&mut hasher),
+        Payload::Membership { halves, learners, .. } => (2_u8, halves, learners).hash(&mut hasher),
     }
     hasher.finish()
 }

@@ -25,7 +25,7 @@ impl Invariant for PrematureDrops {
             TraceEvent::Applied {
                 group: of,
                 entry,
-                payload: Payload::Membership { voters, learners },
+                payload: Payload::Membership { voters, learners, .. },
                 ..
             } => {
                 let known = self.members.entry(*of).or_default();
