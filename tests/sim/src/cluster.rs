@@ -10,6 +10,7 @@ mod pause_points;
 mod pods;
 mod replicas;
 mod reshapes;
+mod site;
 mod upgrades;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,7 +6,7 @@
 
 use std::cell::Cell;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -126,6 +126,22 @@ async fn connect(addr: SocketAddr) -> io::Result<TcpStream> {
     let connected = TcpStream::connect(addr).await;
     let is_lost = began.elapsed().is_zero();
     connected.map_err(|error| if is_lost { io::ErrorKind::TimedOut.into() } else { error })
+}
+
+/// Another address of the same socket, as on a second network. These addresses are in the opposite order.
+pub(super) fn second_address(addr: SocketAddr) -> SocketAddr {
+    let IpAddr::V4(ip) = addr.ip() else { return addr };
+    SocketAddr::from((!ip, addr.port()))
+}
+
+/// The address that turmoil knows: its hosts are in 192.168.0.0/16.
+fn first_address(addr: SocketAddr) -> SocketAddr {
+    let other = second_address(addr);
+    if matches!(other.ip(), IpAddr::V4(ip) if ip.octets()[..2] == [192, 168]) {
+        other
+    } else {
+        addr
+    }
 }
 
 /// turmoil's hosts have one address each, so sockets bind to the unspecified address.
@@ -307,7 +323,7 @@ impl Network for HostNet {
 
     fn connect(&self, addr: SocketAddr) -> BoxFuture<'_, io::Result<BoxStream>> {
         async move {
-            let socket = self.syscall(|reply| Syscall::Connect(addr, reply)).await?;
+            let socket = self.syscall(|reply| Syscall::Connect(first_address(addr), reply)).await?;
             Ok(Box::new(socket) as BoxStream)
         }
         .boxed()
@@ -360,7 +376,7 @@ impl Datagrams for DatagramSocket {
         payload: &'a [u8],
         to: SocketAddr,
     ) -> BoxFuture<'a, io::Result<usize>> {
-        let sent = self.sender.send((payload.to_vec(), to));
+        let sent = self.sender.send((payload.to_vec(), first_address(to)));
         let count = payload.len();
         async move { sent.map(|()| count).map_err(|_| io::Error::other("the machine is off")) }
             .boxed()

@@ -15,10 +15,11 @@
 //! - With `new-addresses=true`, nodes return at other peer addresses.
 //! - In a third of the runs, unequal nodes are filled until `-OOM` at the end, and restart. A client must be able to delete
 //!   afterwards.
-//! - Half of the runs end with the operator of `sim/operator.rs`.
+//! - A quarter of the runs end with the generated operator of `tests/operator`.
 
 mod broken_links;
 mod busy_reshape;
+mod changes;
 mod combined;
 mod delays;
 mod divided;
@@ -47,6 +48,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use scatterhoard_chaos::transactions::TransactionReport;
 use scatterhoard_check::failure::Failure::{History, Invariant, Liveness};
+use scatterhoard_operator::{Mode, Names, Sequence, Setup};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_store::Policy;
 
@@ -54,6 +56,7 @@ use super::client::{CommandResult, Port};
 use super::cluster::{Cluster, Reshaper};
 use super::host::ProcessState;
 use super::{Coverage, Task};
+pub use changes::run_changes;
 use combined::OutageClients;
 use load::{Data, LIMIT_BYTES, LIMIT_BYTES_AMPLE};
 use plan::Plan;
@@ -216,6 +219,27 @@ pub fn run_ending(seed: u64, preset: &str) -> Coverage {
     let mut cluster = plan.start_cluster(0, seed, &mut rng);
     cluster.wait_stable();
     plan.end(&mut cluster);
+    cluster.counts()
+}
+
+/// Runs a sequence of an operator. The settings that neither it nor `preset` has are random. Returns the counts of the events.
+///
+/// # Panics
+/// If one of its checks fails.
+#[must_use]
+pub fn run_operator(sequence: Sequence, preset: &str) -> Coverage {
+    let Sequence { seed, setup: Setup { nodes_count, replicas, mode, names, .. }, .. } = sequence;
+    let fsync = if mode == Mode::Off { "none".to_owned() } else { format!("{mode:?}") };
+    let preset = format!(
+        "growth=false nodes={nodes_count} replicas={replicas} fsync={} exclusive-names={} {preset}",
+        fsync.to_lowercase(),
+        names == Names::Exclusive
+    );
+    let mut rng = StdRng::seed_from_u64(seed);
+    let mut plan = Plan::draw(Settings::new(seed, &preset), &mut rng);
+    plan.config.replace_after = sequence.setup.replace_after;
+    let mut cluster = plan.start_cluster(0, seed, &mut rng);
+    cluster.create_and_operate(sequence);
     cluster.counts()
 }
 

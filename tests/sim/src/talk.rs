@@ -160,7 +160,7 @@ async fn send_lines(connection: &mut RedisConnection, lines: &str) -> std::io::R
 }
 
 /// Formats a value for comparison in tests.
-fn format_value(value: &Value) -> String {
+pub(super) fn format_value(value: &Value) -> String {
     match value {
         Value::Simple(text) => text.clone(),
         Value::Error(text) => format!("-{text}"),

@@ -84,7 +84,7 @@ fn a_client_can_delete_in_random_full_clusters() {
 fn the_run_of_one_seed_passes() {
     let seed = single_seed();
     getrandom::run_seeded(seed, move || {
-        let counts = random_run::run_ending(seed, "full=true operator=none");
+        let counts = random_run::run_ending(seed, "full=true operator=false");
         println!("seed {seed}: full\ncounts: {counts}");
     });
 }

@@ -2,6 +2,7 @@
 
 mod blocked_clients;
 mod bootstrap;
+mod changes;
 mod clock;
 mod cluster;
 mod collections;

@@ -1,34 +1,41 @@
-//! The acts of an operator on random clusters, without the faults that precede them in a random run.
+//! The generated operators of `tests/operator`, on clusters with random settings.
 //!
-//! `OPERATOR_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
+//! `OPERATOR_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run. The lowest seeds
+//! are the fixed sequences. `ACTS=0,2` keeps only some acts of a generated one.
 
+use scatterhoard_operator::{Sequence, stories};
 use scatterhoard_ring::ClusterVersion;
-use scatterhoard_sim::{Act, getrandom, random_run};
+use scatterhoard_sim::{getrandom, random_run};
 
 use crate::random::{run_campaign, seeds, single_seed};
 
+const PLANNED: [&str; 5] = [
+    "operator: promised writes",
+    "operator: checks of removal",
+    "operator: checks of service",
+    "operator: survivors that served",
+    "operator: keys in a newer folder only",
+];
+
 #[test]
-fn histories_never_mix_and_status_is_true() {
-    let (from, count) = seeds("OPERATOR_SEEDS", Act::ALL.len() as u64);
-    let planned = Act::ALL.map(|act| format!("operator: {act:?}"));
-    run_campaign("operator", from..from + count, &planned.each_ref().map(String::as_str));
+fn clusters_keep_their_promises_to_operators() {
+    let (from, count) = seeds("OPERATOR_SEEDS", stories(0).len() as u64 + 4);
+    run_campaign("operator", from..from + count, if from == 0 { &PLANNED } else { &[] });
 }
 
 /// The test above runs this in separate processes.
 #[test]
 fn the_run_of_one_seed_passes() {
     let seed = single_seed();
-    let act = Act::ALL[seed as usize % Act::ALL.len()];
-    let mode = ["always", "everysecond", "snapshot"][seed as usize / Act::ALL.len() % 3];
-    let latest = ClusterVersion::LATEST;
-    let needs = match act {
-        Act::Returning | Act::Isolated => format!("version={latest} fsync={mode}"),
-        Act::Copies | Act::SetBack => format!("fsync={mode}"),
-        Act::Alive => format!("version={latest}"),
-        Act::NoJoin => String::new(),
-    };
-    let preset = format!("full=false operator={act:?} {needs}").to_lowercase();
     getrandom::run_seeded(seed, move || {
-        println!("seed {seed}: {act:?}\ncounts: {}", random_run::run_ending(seed, &preset));
+        let latest = format!("version={}", ClusterVersion::LATEST);
+        let (title, sequence, preset) = match stories(seed).into_iter().nth(seed as usize) {
+            Some((title, story)) => (title, story, latest + " standalone=false partitions=3"),
+            // The latest version promises most, and one partition is simulated fastest. So most runs have these.
+            None if seed.is_multiple_of(3) => ("generated", Sequence::draw(seed), String::new()),
+            None => ("generated", Sequence::draw(seed), latest + " standalone=false partitions=1"),
+        };
+        println!("seed {seed}: {title}");
+        println!("counts: {}", random_run::run_operator(sequence, &preset));
     });
 }

@@ -20,6 +20,10 @@ const SERVICE: &str = "pods";
 pub(crate) struct Names(Arc<Mutex<BTreeMap<String, BTreeSet<SocketAddr>>>>);
 
 impl Names {
+    pub(super) fn replace(&self, all: BTreeMap<String, BTreeSet<SocketAddr>>) {
+        *self.0.lock() = all;
+    }
+
     /// Resolves `host:port`, where the host may be an IP address.
     pub(crate) fn resolve(&self, host: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(addr) = host.parse() {

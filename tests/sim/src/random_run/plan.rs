@@ -6,6 +6,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use scatterhoard_node::settings::Config;
 use scatterhoard_node::{AnyKeyOrder, Compression, DatabaseSet, Roles, Sharding};
+use scatterhoard_operator::Sequence;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond, Snapshot};
 use scatterhoard_ring::{ClusterVersion, Feature};
@@ -16,7 +17,7 @@ use super::load::{Data, LIMIT_BYTES, LIMIT_BYTES_AMPLE, Load};
 use super::removals::Flush;
 use super::schedule::{Fault, Schedule};
 use super::settings::Settings;
-use crate::{Act, Cluster, Coverage};
+use crate::{Cluster, Coverage};
 
 /// The clients of a run.
 #[derive(Clone, Copy)]
@@ -56,8 +57,8 @@ pub(super) struct Plan {
     pub(super) has_new_addresses: bool,
     /// If true, the cluster is filled and restarted after all checks.
     ends_full: bool,
-    /// The act of an operator, after that.
-    operator: Option<Act>,
+    /// If true, a generated operator performs two acts after that.
+    has_operator: bool,
     /// If true, the number of partitions changes during all faults.
     pub(super) has_reshapes: bool,
     /// A step of a reshape at which processes are suspended, instead of the schedule's failpoint.
@@ -98,7 +99,6 @@ impl Plan {
         config.divide_plain_multi =
             settings.draw_valid("divide", &[(true, 1), (false, 1)], |it| !it || can_divide);
         let changes = [(true, 1), (false, 3)];
-        let acts = [&Act::ALL.map(|it| (Some(it), 1))[..], &[(None, 6)]].concat();
         let can_shard = config.any_key_database_0 == Sharding::Unsharded;
         Self {
             config,
@@ -110,7 +110,7 @@ impl Plan {
             has_outages,
             has_new_addresses: settings.one_in("new-addresses", 6),
             ends_full: settings.one_in("full", 3),
-            operator: settings.draw("operator", &acts),
+            has_operator: settings.one_in("operator", 4),
             has_reshapes: settings.one_in("reshapes", 3),
             reshape_pause_point: points.get(rng.random_range(0..6)).copied(),
             has_replica_changes: settings
@@ -150,7 +150,11 @@ impl Plan {
         if self.ends_full {
             cluster.restart_while_full();
         }
-        self.operator.into_iter().for_each(|act| cluster.operate(act));
+        if self.has_operator {
+            let mut sequence = Sequence::draw(cluster.seed);
+            sequence.acts.truncate(2);
+            cluster.operate(sequence);
+        }
     }
 
     /// Starts the first nodes.
