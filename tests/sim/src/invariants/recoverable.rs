@@ -1,6 +1,6 @@
 //! The assumptions of a recovery hold at each change of voters or members, whether or not a crash follows:
 //!
-//! - A member that leaves is removed only when each partition has a voter elsewhere. Nobody waits for it afterwards.
+//! - A member that leaves is removed only when each partition has a majority of its voters elsewhere. Nobody waits for it afterwards.
 //! - In the mode `always`, all nodes may lose their power now, and any of them return. If [`decide`] then recovers a partition,
 //!   the chosen folder has each committed write.
 
@@ -80,12 +80,12 @@ impl Recoverable {
         let mut count = 0;
         for (group, generation, _) in map.groups().filter(|it| it.0 != GroupId::Controller) {
             let of = GroupIncarnation { group, generation };
-            if let Some((_, voters)) = self.voters.get(&of)
-                && let [voter] = voters[..]
-                && self.nodes.get(&voter).is_some_and(|it| left.contains(it))
-                && self.processes.get(&voter).is_some_and(|it| hosts.runs(*it))
-            {
-                return Err(format!("{}: its only voter was removed", group_name(of)));
+            let has_left = |voter: &ReplicaId| {
+                self.nodes.get(voter).is_some_and(|it| left.contains(it))
+                    && self.processes.get(voter).is_some_and(|it| hosts.runs(*it))
+            };
+            if self.voters.get(&of).is_some_and(|it| it.1.len() < 3 && it.1.iter().any(has_left)) {
+                return Err(format!("{}: a voter was removed before its handover", group_name(of)));
             }
             let Some(&written) = self.written.get(&of) else { continue };
             for returned in 1..1_u32 << folders.len() {

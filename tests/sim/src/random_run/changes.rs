@@ -12,7 +12,7 @@ use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond};
 use super::restart_exited;
 use super::schedule::random_duration;
 use super::settings::Settings;
-use crate::{Appenders, Cluster, Coverage, Outage};
+use crate::{Appenders, Cluster, Coverage, Outage, Traffic};
 
 const CHANGES_COUNT: usize = 24;
 
@@ -54,6 +54,7 @@ pub fn run_changes(seed: u64) -> Coverage {
         run.begin_change();
         let events_count = run.rng.random_range(1..16);
         let last = (0..events_count).try_fold(0, |_, _| run.cluster.wait_for_change(QUIET_TIME));
+        run.cluster.heal();
         if let Some(node) = last.filter(|_| run.rng.random_ratio(1, 3)) {
             run.crash_with(node);
         }
@@ -69,22 +70,32 @@ pub fn run_changes(seed: u64) -> Coverage {
 
 impl Changes {
     fn begin_change(&mut self) {
-        let node = self.rng.random_range(1..=self.cluster.nodes_count());
-        if self.rng.random_ratio(1, 4) {
-            // It begins the change with an old map. After the longer cuts, it is removed.
-            self.cluster.isolate(node);
-            self.cluster.wait(random_duration(&mut self.rng, 7000));
-            self.cluster.heal();
-        }
+        let leader = self.cluster.leaders_of("a").first().map(|it| it.0);
+        let any = self.rng.random_range(1..=self.cluster.nodes_count());
+        let node = leader.filter(|_| self.rng.random()).unwrap_or(any);
         // If all nodes left, the cluster would end.
-        if self.rng.random() || self.cluster.has_leaving_node() {
-            if self.cluster.set_replicas(node, self.rng.random_range(1..=3), 1).is_ok() {
-                self.cluster.count("changes of replicas");
-            }
-        } else if self.cluster.members_known_to(node) == self.cluster.nodes_count()
-            && self.cluster.request_leave_by_http(node).is_ok()
-        {
+        let leaves = self.rng.random_ratio(2, 3)
+            && !self.cluster.has_leaving_node()
+            && self.cluster.members_known_to(node) == self.cluster.nodes_count();
+        if self.rng.random_ratio(1, 5) {
+            // It begins the change with an old map. After the longest cuts, it is removed.
+            self.cluster.isolate(node);
+            self.cluster.wait(random_duration(&mut self.rng, 6000));
+            self.cluster.heal();
+        } else if self.rng.random_ratio(1, 3) {
+            // Its requests arrive during the change, but it learns late of their effects.
+            let others = self.cluster.nodes();
+            self.cluster.block(Traffic::Tcp, &others, &[node]);
+            self.cluster.block(Traffic::Udp, &others, &[node]);
+        }
+        if leaves && self.mode.is_some() {
+            self.cluster.leave(node);
             self.cluster.count("leaves");
+        } else if leaves {
+            // Without a folder, it must stay beyond `--leave-timeout` if it has the only copy.
+            let _may_be_removed = self.cluster.request_leave_by_http(node);
+        } else if self.cluster.set_replicas(node, self.rng.random_range(1..=3), 1).is_ok() {
+            self.cluster.count("changes of replicas");
         }
     }
 
