@@ -233,6 +233,21 @@ impl Setup {
         has_elections: false,
     };
 
+    /// The settings of the chart, in a namespace that may be cloned.
+    pub(crate) const PODS: Self = Self {
+        names: Names::Exclusive,
+        addresses: Addresses::Reused,
+        join: JoinList::Dns,
+        secret: Identity::Shared,
+        cluster_name: Identity::Separate,
+        ..Self::PLAIN
+    };
+
+    /// Containers with default settings.
+    pub(crate) const CONTAINERS: Self =
+        Self { names: Names::Default, addresses: Addresses::Fresh, mode: Mode::Off, ..Self::PLAIN };
+
+    /// Draws each dimension independently. The usual deployments would be rare that way, so they get a share of their own.
     fn draw(rng: &mut StdRng) -> Self {
         use JoinList::{Complete, Dns, Empty, OneSeed, SecondNetwork, Stale};
         use Mode::{Always, EverySecond, Off, Snapshot};
@@ -240,7 +255,7 @@ impl Setup {
         let addresses = [(Addresses::Kept, 4), (Addresses::Fresh, 3), (Addresses::Reused, 3)];
         let lists =
             [(Complete, 3), (SecondNetwork, 1), (OneSeed, 1), (Stale, 2), (Empty, 1), (Dns, 4)];
-        Self {
+        let any = Self {
             nodes_count: pick(rng, &[(1, 1), (2, 2), (3, 9), (4, 3), (5, 1)]),
             replicas: pick(rng, &[(1, 1), (2, 1), (3, 8)]),
             mode: pick(rng, &[(Off, 2), (Snapshot, 1), (EverySecond, 3), (Always, 4)]),
@@ -251,7 +266,10 @@ impl Setup {
             cluster_name: pick(rng, &identities),
             has_elections: rng.random_ratio(1, 6),
             ..Self::PLAIN
-        }
+        };
+        let pods = Self { mode: any.mode, ..Self::PODS };
+        let seeded = Self { join: Stale, addresses: any.addresses, ..Self::PLAIN };
+        pick(rng, &[(any, 7), (pods, 2), (Self::CONTAINERS, 1), (seeded, 1)])
     }
 
     pub(crate) fn has_folders(&self) -> bool {
@@ -269,6 +287,11 @@ impl Setup {
 }
 
 impl Kind {
+    /// Returns true if it has no span.
+    fn is_command(self) -> bool {
+        matches!(self, Self::Drain | Self::Add | Self::Replicas(_) | Self::PauseLeader)
+    }
+
     pub(crate) fn needs_folders(self) -> bool {
         matches!(self, Self::Copy | Self::IsolatedCopy | Self::Restore | Self::HarmDisk(_))
     }
@@ -291,7 +314,7 @@ impl Act {
             (Kind::Restore, 1),
             (Kind::Drain, 3),
             (Kind::Add, 1),
-            (Kind::GiveUp, 2),
+            (Kind::GiveUp, 3),
             (Kind::Cut, 3),
             (Kind::PauseLeader, 1),
             (Kind::HarmDisk(DiskState::Hanging), 3),
@@ -305,14 +328,24 @@ impl Act {
         let kind = pick(rng, &kinds);
         let first = rng.random_range(0..60);
         let most = (Who::Most(first), if kind == Kind::GiveUp { 20 } else { 2 });
-        let count = pick(rng, &[(1, 8), (2, 1), (5, 2)]);
-        let spans = [(0, 4), (4, 60), (110, 220), (320, 380)];
-        let (span_min, span_max) = spans[if count > 1 { 0 } else { rng.random_range(0..4) }];
-        // It begins just after the previous one, during it, just after its end, or when the cluster has had time to recover.
+        let is_restart = matches!(kind, Kind::Restart | Kind::Move | Kind::Wipe);
+        let count = pick(rng, &[(1, 12), (2, 1), (5, if is_restart { 5 } else { 1 })]);
+        // Nodes that were given up need a long one to begin a history. The longest ones are for the check of removals.
+        let long = ((110, 220), if kind == Kind::GiveUp { 12 } else { 3 });
+        let (span_min, span_max) = match count > 1 || kind.is_command() || kind == Kind::Copy {
+            true => (0, 4),
+            false => pick(
+                rng,
+                &[((0, 4), 1), ((4, 60), 2), long, ((305, 340), 2 * u32::from(is_restart))],
+            ),
+        };
+        // It begins just after the previous one, during it, just after its end, or when the cluster has recovered. A command
+        // is most dangerous before a fault is noticed.
         let at = previous.map_or(0, |it| {
             let length = it.period() * (it.count - 1) + it.span;
+            let at_once = (0, if kind.is_command() { 6 } else { 1 });
             let delays =
-                [(0, 1), (rng.random_range(0..=length), 1), (length, 1), (length + 180, 3)];
+                [at_once, (rng.random_range(0..=length), 1), (length, 1), (length + 200, 4)];
             it.at + pick(rng, &delays) + rng.random_range(0..15)
         });
         Self {

@@ -2,22 +2,7 @@
 
 use crate::Outage::{Kill, PowerCut, Stop};
 use crate::Who::{All, Most, One};
-use crate::{
-    Act, Addresses, DiskState, Identity, JoinList, Kind, Mode, Names, Outage, Sequence, Setup, Who,
-};
-
-/// The settings of the chart.
-const PODS: Setup = Setup {
-    names: Names::Exclusive,
-    addresses: Addresses::Reused,
-    join: JoinList::Dns,
-    secret: Identity::Shared,
-    cluster_name: Identity::Separate,
-    ..Setup::PLAIN
-};
-
-const CONTAINERS: Setup =
-    Setup { names: Names::Default, addresses: Addresses::Fresh, mode: Mode::Off, ..Setup::PLAIN };
+use crate::{Act, DiskState, JoinList, Kind, Outage, Sequence, Setup, Who};
 
 const fn act(kind: Kind, who: Who, outage: Outage, span: u32) -> Act {
     Act { kind, who, outage, at: 0, span, count: 1, is_for_copies: false }
@@ -43,11 +28,11 @@ pub fn stories(seed: u64) -> Vec<(&'static str, Sequence)> {
         story("copies start in another network", plain, &[act(Kind::IsolatedCopy, All, Kill, 120)]),
         story("most folders are set back", plain, &[act(Kind::Restore, Most(0), Stop, 160)]),
         story("a node moves without --join", Setup { join: JoinList::Empty, ..plain }, &[moved]),
-        story("a crash loop", CONTAINERS, &[Act { count: 5, span: 0, ..death }]),
-        story("a cloned namespace", PODS, &[copy, moved]),
+        story("a crash loop", Setup::CONTAINERS, &[Act { count: 5, span: 0, ..death }]),
+        story("a cloned namespace", Setup::PODS, &[copy, moved]),
         story("a late start", plain, &[act(Kind::StartLate, One(1), Stop, 180)]),
         story("fewer replicas while a disk hangs", plain, &[hang, one_replica]),
-        story("pods that were given up return", PODS, &[returning]),
+        story("pods that were given up return", Setup::PODS, &[returning]),
         story("the seed was retired", Setup { join: JoinList::Stale, ..four }, &[drain, moved]),
         story("a death during elections", Setup { has_elections: true, ..four }, &[death]),
         story("two networks", Setup { join: JoinList::SecondNetwork, ..plain }, &[]),
