@@ -284,6 +284,7 @@ impl Run<'_> {
         self.sides.push(copies);
         for &node in &nodes {
             self.sides[COPIES].machine(node).address = self.free_address("staging");
+            self.sides[COPIES].promises.record_move(self.site.now(), node, true);
         }
         if act.kind == Kind::IsolatedCopy {
             self.isolate(number, &Group { side: COPIES, nodes: nodes.clone() });
