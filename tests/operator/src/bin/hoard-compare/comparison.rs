@@ -27,6 +27,7 @@ pub(crate) struct Comparison<'a> {
     started_at: Instant,
     begun_count: AtomicUsize,
     finished_count: AtomicUsize,
+    stuck_baselines_count: AtomicUsize,
 }
 
 impl<'a> Comparison<'a> {
@@ -49,6 +50,7 @@ impl<'a> Comparison<'a> {
             started_at: Instant::now(),
             begun_count: AtomicUsize::new(0),
             finished_count: AtomicUsize::new(0),
+            stuck_baselines_count: AtomicUsize::new(0),
         })
     }
 
@@ -59,6 +61,12 @@ impl<'a> Comparison<'a> {
             let workers = Vec::from_iter(workers).into_iter();
             Vec::from_iter(workers.flat_map(|it| it.join().expect("a worker returns its errors")))
         });
+        if let stuck @ 1.. = self.stuck_baselines_count.load(Relaxed) {
+            println!(
+                "The baseline got stuck in {stuck} of {count} sequences, so these prove little. \
+                 If the machine was overloaded, lower --jobs."
+            );
+        }
         let text = failures.join("\n");
         ensure!(failures.is_empty(), "{} of {count} sequences failed\n{text}", failures.len());
         println!("{count} of {count} sequences passed");
@@ -125,7 +133,12 @@ impl<'a> Comparison<'a> {
             return Ok(outcome);
         }
         let outcome = self.run_once(seed, self.baseline, "baseline")?;
-        fs::write(path, serde_json::to_vec(&outcome)?)?;
+        if outcome.is_stuck {
+            // An overloaded machine has this effect too. In the cache, it would hide regressions for good.
+            self.stuck_baselines_count.fetch_add(1, Relaxed);
+        } else {
+            fs::write(path, serde_json::to_vec(&outcome)?)?;
+        }
         Ok(outcome)
     }
 

@@ -15,6 +15,8 @@ pub(crate) struct Outcome {
     measures: BTreeMap<String, usize>,
     /// Only shown, because most checks have time limits that a busy machine can exceed.
     failed_checks: Vec<String>,
+    /// True if not even advice has repaired a cluster. Hardly any outcome is worse than that.
+    pub(crate) is_stuck: bool,
 }
 
 impl Outcome {
@@ -31,6 +33,7 @@ impl Outcome {
         let warnings = report.warnings.iter().map(|kind| (format!("warning {kind}"), 1));
         Self {
             measures: counts.chain(warnings).collect(),
+            is_stuck: report.violations.contains_key(&Check::Advice),
             failed_checks: report.violations.keys().map(|it| format!("{it:?}")).collect(),
         }
     }
