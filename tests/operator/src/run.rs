@@ -63,7 +63,7 @@ impl Sequence {
         if run.perform_and_check(self) {
             (0..run.sides.len()).for_each(|side| run.check_further_restarts(side));
         }
-        run.report
+        run.into_report()
     }
 
     /// Runs the acts on a cluster without keys, whose nodes `n1`, `n2`, … have the addresses and volumes of their numbers. It has
@@ -75,7 +75,7 @@ impl Sequence {
         cluster.promises.allow_sets();
         run.update_network();
         run.perform_and_check(self);
-        run.report
+        run.into_report()
     }
 }
 
@@ -103,7 +103,6 @@ impl<'a> Run<'a> {
     /// Returns true if all clusters are whole afterwards.
     fn perform_and_check(&mut self, sequence: &Sequence) -> bool {
         if !self.settle(ORIGINALS) {
-            self.measure(ORIGINALS);
             return false;
         }
         self.first_warnings = self.warnings(ORIGINALS).into_iter().map(|it| it.0).collect();
@@ -119,14 +118,16 @@ impl<'a> Run<'a> {
         for side in 0..self.sides.len() {
             are_whole &= self.settle(side);
         }
-        for side in 0..self.sides.len() {
-            if are_whole {
-                self.check_writes(side);
-                self.check_warnings(side);
-            }
-            self.measure(side);
+        for side in (0..self.sides.len()).filter(|_| are_whole) {
+            self.check_writes(side);
+            self.check_warnings(side);
         }
         are_whole
+    }
+
+    fn into_report(mut self) -> Report {
+        (0..self.sides.len()).for_each(|side| self.measure(side));
+        self.report
     }
 
     /// A rolling restart, and the crash of one node.

@@ -80,9 +80,14 @@ impl Status {
         summary.contains("All requests are served") || summary.contains(" healthy")
     }
 
-    /// The kind and the text of each problem.
+    /// The kind and the text of each problem. Releases have one kind for several warnings, so two get their words as the kind.
     pub(crate) fn problems(&self) -> impl Iterator<Item = (&str, &str)> {
-        items(&self.0["problems"]).map(|it| (text(&it["kind"]), text(&it["text"])))
+        items(&self.0["problems"]).map(|problem| {
+            let sentence = text(&problem["text"]);
+            let words =
+                ["set aside", "another history"].into_iter().find(|it| sentence.contains(it));
+            (words.unwrap_or(text(&problem["kind"])), sentence)
+        })
     }
 
     pub(crate) fn mentions(&self, words: &str) -> bool {
