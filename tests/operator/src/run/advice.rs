@@ -92,15 +92,17 @@ impl Run<'_> {
         }
         let is_survivor = |node: &usize| !cluster.promises.is_given_up(*node);
         let kept = histories.values().max_by_key(|it| (it.iter().any(is_survivor), it.len()));
-        let mut dropped = Vec::new();
-        for (node, status) in statuses.iter().filter(|it| kept.is_none_or(|k| !k.contains(&it.0))) {
-            let asks = cluster.machines[node].failure.contains("empty folder");
-            dropped.extend(
-                (asks || status.is_member() || status.mentions("empty folder")).then_some(*node),
-            );
-        }
+        let mut others = Vec::from_iter(&statuses);
+        others.retain(|it| kept.is_none_or(|kept| !kept.contains(&it.0)));
+        let exits = |node| cluster.machines[&node].failure.contains("empty folder");
+        // Both sides may ask to empty one. Those that have used `--ended` are the operator's choice.
+        let may_ask = |node| !is_survivor(&node) || statuses.iter().all(|it| is_survivor(&it.0));
+        others.retain(|&&(node, ref status)| {
+            status.is_member() || may_ask(node) && (exits(node) || status.mentions("empty folder"))
+        });
+        let mut dropped = Vec::from_iter(others.iter().map(|it| it.0));
         if dropped.len() == statuses.len() {
-            dropped.remove(dropped.iter().position(is_survivor).unwrap_or(0));
+            dropped.remove(dropped.iter().position(|&it| !exits(it)).unwrap_or(0));
         }
         let has_one_id = histories.keys().all(|it| it.0 == statuses[0].1.cluster());
         let knows_both = cluster.setup.join == JoinList::Dns && self.setup.version >= WITH_MOVES;
