@@ -16,9 +16,9 @@ const servers = [];
 const publish = (text, others) =>
   fs.writeFileSync(SOURCE, JSON.stringify({ tea: text, built: text, feed: text, ...others }));
 
-async function build(name, configName, extension) {
+async function build(name, config, extension) {
   const MANUAL_CONFIG = `${cwd}/site/manual.${extension}`;
-  fs.writeFileSync(MANUAL_CONFIG, exampleOf("nextjs", configName));
+  fs.writeFileSync(MANUAL_CONFIG, config);
   publish(name);
   await run(`${cwd}/node_modules/.bin/next`, ["build"], { cwd: `${cwd}/site`, env: { ...env, SOURCE, MANUAL_CONFIG } });
   fs.cpSync(`${cwd}/site/.next/standalone`, `${FOLDER}/${name}`, { recursive: true });
@@ -48,8 +48,8 @@ async function start(name, variables) {
 }
 
 before(async () => {
-  await build("old", "next.config.js", "cjs");
-  await build("new", "next.config.mjs", "mjs");
+  await build("old", exampleOf("nextjs", "next.config.js"), "cjs");
+  await build("new", exampleOf("../guides/nextjs", "next.config.mjs"), "mjs");
   fs.cpSync(`${FOLDER}/old`, `${FOLDER}/copy`, { recursive: true });
   const rules = "~next:* +select +hoard.probe +eval +time +del +pexpire +@hash +@sortedset";
   await node.ask("ACL", "SETUSER", "site", "on", ">secret", ...rules.split(" "));
