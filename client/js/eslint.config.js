@@ -14,7 +14,7 @@ export default defineConfig(
     },
   },
   {
-    files: ["src/**/*.{ts,cts}"],
+    files: ["src/**/*.ts"],
     extends: [typescript.configs.recommendedTypeChecked],
     languageOptions: { parserOptions: { projectService: true } },
     rules: {

@@ -8,8 +8,8 @@ import { PrometheusExporter, PrometheusSerializer } from "@opentelemetry/exporte
 import { MeterProvider } from "@opentelemetry/sdk-metrics";
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
 import { KeyvScatterhoard } from "scatterhoard";
-import { NEAR, nearHit, never, open, run } from "./support/caches.js";
-import { FOLDER, Node, ROOT, Relay, until } from "./support/servers.js";
+import { NEAR, nearHit, never, open, run, scriptWith } from "./support/caches.js";
+import { Node, ROOT, Relay, until } from "./support/servers.js";
 
 const node = await new Node(0).ready();
 after(() => node.kill());
@@ -134,16 +134,16 @@ test("the span of an unanswered read has the error of its call", async () => {
   assert.equal(spansOf(cache).at(-1).attributes["error.type"], "NotDone");
 });
 
-test("without the API, only these options fail, and name it", async () => {
-  for (const part of ["dist", "package.json"]) {
-    fs.cpSync(`${ROOT}/client/js/${part}`, `${FOLDER}/package/${part}`, { recursive: true });
-  }
-  const script = `import("scatterhoard").then((esm) => {
-    for (const { Cache } of [esm, require("scatterhoard")]) {
-      const open = (options) => new Cache({ urls: "memory://", name: "a", ...options });
-      for (const option of ["metrics", "spans"]) assert.throws(() => open({ [option]: true }), /opentelemetry.api; install/);
-      open().getOrLoad(1, () => "works").then(console.log);
-    }
-  })`;
-  assert.equal(await run(process.execPath, ["-e", script], { cwd: `${FOLDER}/package` }), "works\nworks");
+test("the ESM build imports only its own ES modules and those of Node.js, so any bundler accepts it", () => {
+  const files = fs.globSync(`${ROOT}/client/js/dist/esm/**/*js`);
+  const imports = files.flatMap(
+    (it) => fs.readFileSync(it, "utf8").match(/(?<=from "|(require|import)\(")[^"]+/g) ?? [],
+  );
+  assert.ok(imports.includes("node:net"));
+  for (const name of imports) assert.match(name, /^node:|^\..*\.js$/);
+});
+
+test("a cache with these options works without the API", async () => {
+  const options = { urls: "memory://", name: "a", metrics: true, spans: true };
+  assert.equal(await run(process.execPath, scriptWith(options, "console.log(await cache.getOrLoad(1, () => 7))")), "7");
 });

@@ -1,7 +1,7 @@
 /** The metrics of this process. Equal series add up, and a counter keeps the counts of collected objects. */
 import type { Histogram, MeterProvider } from "@opentelemetry/api";
 import { VERSION, detached, startTimer } from "../runtime.js";
-import { loadApi } from "./api.cjs";
+import { providers } from "./api.js";
 
 /** The API neither announces a new provider of meters, nor passes earlier instruments on to it. */
 const PROVIDER_CHECK_MS = 1000;
@@ -33,16 +33,12 @@ interface Metric extends Pick<ObservedSeries, "kind" | "description"> {
 }
 
 export class Meter {
-  private readonly api = loadApi();
   private readonly metrics = new Map<string, Metric>();
   private readonly histograms = new Map<string, Histogram>();
   private readonly owners = new FinalizationRegistry((series: ObservedSeries) => this.retire(series));
-  private provider: MeterProvider;
+  private provider?: MeterProvider;
 
   constructor() {
-    // The peer dependency accepts older releases: npm would otherwise refuse applications that want no metrics.
-    if (!this.api.metrics) throw new Error("metrics need @opentelemetry/api 1.3 or later");
-    this.provider = this.api.metrics.getMeterProvider();
     const timer = startTimer(PROVIDER_CHECK_MS, () => {
       this.followProvider();
       timer.refresh();
@@ -67,14 +63,15 @@ export class Meter {
   record({ name, description, labels }: Series, durationMs: number): void {
     this.followProvider();
     const options = { description, unit: "s", advice: { explicitBucketBoundaries: BUCKETS_SECONDS } };
-    const histogram = this.histograms.get(name) ?? this.meter().createHistogram(name, options);
+    const histogram = this.histograms.get(name) ?? this.meter()?.createHistogram(name, options);
+    if (!histogram) return;
     this.histograms.set(name, histogram);
     // The SDK reads the clock, which would abort a prerender of Next.js.
     detached(() => histogram.record(durationMs / 1000, labels));
   }
 
   followProvider(): void {
-    const provider = this.api.metrics.getMeterProvider();
+    const provider = providers().metrics;
     if (provider === this.provider) return;
     this.provider = provider;
     this.histograms.clear();
@@ -82,13 +79,13 @@ export class Meter {
   }
 
   private meter() {
-    return this.provider.getMeter("scatterhoard", VERSION);
+    return this.provider?.getMeter("scatterhoard", VERSION);
   }
 
   private register(name: string, { kind, description, live, retired }: Metric): void {
     const create = kind === "counter" ? "createObservableCounter" : "createObservableGauge";
-    const instrument = this.meter()[create](name, { description });
-    instrument.addCallback((result) => {
+    const instrument = this.meter()?.[create](name, { description });
+    instrument?.addCallback((result) => {
       const totals = new Map(retired);
       for (const { labels, read } of live) add(totals, labels, read());
       for (const [labels, total] of totals) result.observe(total, JSON.parse(labels) as Labels);

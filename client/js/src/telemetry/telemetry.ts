@@ -2,20 +2,23 @@
  * The metrics and spans of one cache or queue, through the global providers of OpenTelemetry. Spans have no values and
  * no messages of errors. No exported type may name the API, because applications may lack it.
  */
-import type { Attributes, SpanKind } from "@opentelemetry/api";
+import type { Attributes, SpanKind, SpanStatusCode } from "@opentelemetry/api";
 import { CacheError } from "../errors.js";
 import { typeOf } from "../log.js";
 import { VERSION, detached, shared } from "../runtime.js";
-import { type Api, loadApi } from "./api.cjs";
+import { SPAN_KEY, providers } from "./api.js";
 import { Meter } from "./meter.js";
 
 /** A key may have hundreds of kilobytes. */
 const KEY_BYTES_MAX = 256;
+const INTERNAL: SpanKind.INTERNAL = 0;
+const CLIENT: SpanKind.CLIENT = 2;
+const ERROR: SpanStatusCode.ERROR = 2;
 
 export interface TelemetryOptions {
-  /** Exports metrics. Needs the package `@opentelemetry/api`. Default: false. */
+  /** Exports metrics to the global provider of OpenTelemetry. Default: false. */
   metrics?: boolean;
-  /** Creates spans for loads and requests. Needs the package `@opentelemetry/api`. Default: false. */
+  /** Creates spans for loads and requests, with the global provider of OpenTelemetry. Default: false. */
   spans?: boolean;
   /** Adds the key to the spans, or the first of several. Default: false. */
   spanKeys?: boolean;
@@ -26,8 +29,7 @@ export const TELEMETRY_OPTIONS = ["metrics", "spans", "spanKeys"] as const;
 export class Telemetry {
   /** Present with the option `metrics`. */
   readonly meter?: Meter;
-  /** Present with the option `spans`. */
-  private readonly api?: Api;
+  private readonly hasSpans: boolean;
   private readonly hasKeys: boolean;
 
   /** Each span gets the attributes. */
@@ -39,22 +41,22 @@ export class Telemetry {
       if (typeof (options[option] ?? false) !== "boolean") throw new TypeError(`${option} must be true or false`);
     }
     if (options.metrics) this.meter = shared("meter", () => new Meter());
-    if (options.spans) this.api = loadApi();
+    this.hasSpans = options.spans ?? false;
     this.hasKeys = options.spanKeys ?? false;
   }
 
   /** Runs a loader in a span. See `keys.ts` for names. */
   load<T>(names: readonly string[], loader: () => Promise<T>): Promise<T> {
-    if (!this.api) return loader();
-    return this.trace("scatterhoard.load", this.api.SpanKind.INTERNAL, this.attributesOf(names), loader);
+    if (!this.hasSpans) return loader();
+    return this.trace("scatterhoard.load", INTERNAL, this.attributesOf(names), loader);
   }
 
   /** Runs a request in a span. It has also failed if it returns a `CacheError`, or a list with one. */
   request<T>(operation: string, names: readonly string[], send: () => Promise<T>): Promise<T> {
     this.meter?.followProvider();
-    if (!this.api) return send();
+    if (!this.hasSpans) return send();
     const attributes = { ...this.attributesOf(names), "db.system.name": "redis", "db.operation.name": operation };
-    return this.trace("scatterhoard.request", this.api.SpanKind.CLIENT, attributes, send);
+    return this.trace("scatterhoard.request", CLIENT, attributes, send);
   }
 
   private attributesOf(names: readonly string[]): Attributes {
@@ -65,14 +67,14 @@ export class Telemetry {
   }
 
   private async trace<T>(name: string, kind: SpanKind, attributes: Attributes, work: () => Promise<T>): Promise<T> {
-    const { context, trace, SpanStatusCode } = this.api!;
-    const parent = context.active();
+    const { context, trace } = providers();
+    if (!trace) return work();
+    const parent = context?.active();
     // The SDK uses the clock and random numbers, which would abort a prerender of Next.js.
     const span = detached(() => trace.getTracer("scatterhoard", VERSION).startSpan(name, { kind, attributes }, parent));
-    const fail = (error: unknown) =>
-      span.setAttribute("error.type", typeOf(error)).setStatus({ code: SpanStatusCode.ERROR });
+    const fail = (error: unknown) => span.setAttribute("error.type", typeOf(error)).setStatus({ code: ERROR });
     try {
-      const result = await context.with(trace.setSpan(parent, span), work);
+      const result = await (context && parent ? context.with(parent.setValue(SPAN_KEY, span), work) : work());
       const error = [result].flat().find((reply) => reply instanceof CacheError);
       if (error) fail(error);
       return result;
