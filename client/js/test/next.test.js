@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { channel } from "node:diagnostics_channel";
-import { mkdirSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
@@ -300,12 +299,13 @@ test("a build that is older than the records of a trimmed journal has no positio
   assert.deepEqual([journal.positionOfBuild(9), journal.positionOfBuild(10)?.score], [undefined, 10]);
 });
 
-test("a miss renders a page that the build has not found", async () => {
+test("a miss renders a page that the build has not found, in the background", async () => {
   const manifest = JSON.stringify({ notFoundRoutes: ["/", "/index/a", "/de/ü"] });
   const handler = new Handler(buildWith({ "../prerender-manifest.json": manifest }));
   for (const prefix of ["", "/route-cache/PAGES/0f/$"]) {
     const get = (path) => handler.get(prefix + path, { kind: "PAGES" });
-    for (const path of ["/index", "/index/index/a", "/de/ü"]) assert.equal((await get(path))?.lastModified, -1, path);
+    for (const path of ["/index", "/index/index/a", "/de/ü"])
+      assert.equal((await get(path))?.cacheControl?.revalidate, 1, path);
     assert.equal(await get("/other"), null);
   }
 });
@@ -314,19 +314,29 @@ test("a miss renders a page that the build has not found", async () => {
 function buildWithDraft() {
   const { serverDistDir } = buildWith({ "../prerender-manifest.json": '{ "notFoundRoutes": ["/draft"] }' });
   stampBuild(serverDistDir);
-  return async (headers = {}) => {
+  return visitorOf(serverDistDir);
+}
+
+/** `copy` stands for a new process, with the files that this one has now. */
+function visitorOf(serverDistDir) {
+  visit.copy = () => {
+    const folder = `${FOLDER}/${randomUUID()}`;
+    cpSync(join(serverDistDir, ".."), folder, { recursive: true });
+    return visitorOf(`${folder}/server`);
+  };
+  return visit;
+
+  async function visit(headers = {}) {
     const handler = new Handler({ serverDistDir, _requestHeaders: headers });
     const hit = await handler.get("/draft", { kind: "PAGES" });
     return {
       answer: hit.lastModified === -1 ? "render" : hit.cacheControl?.revalidate === 1 ? "stale 404" : "404",
-      fail: () =>
-        channel("http.server.response.finish").publish({ request: { headers }, response: { statusCode: 500 } }),
       async storeAndEvict(value) {
         await handler.set("/draft", value, LIFE);
         await node.ask("DEL", ...(await node.ask("KEYS", "next:page:*")));
       },
     };
-  };
+  }
 }
 
 test("the 404 of a build needs no render while an older journal shows no publication", async () => {
@@ -343,15 +353,17 @@ test("the 404 of a build needs no render while an older journal shows no publica
   }
 });
 
-test("after a failed render, the 404 of a build is served until a render finds the page", async () => {
+test("on a new cluster, a request waits for the render of a built 404 only after a known publication", async () => {
   const visit = buildWithDraft();
+  const visitOther = visit.copy();
   await node.ask("FLUSHDB");
-  (await visit()).fail();
   await (await visit()).storeAndEvict(null);
   assert.equal((await visit()).answer, "stale 404");
   await (await visit()).storeAndEvict(pageOf("published"));
+  assert.equal((await visitOther()).answer, "render");
   await node.ask("FLUSHDB");
-  assert.equal((await visit()).answer, "render");
+  assert.deepEqual([(await visit()).answer, (await visitOther()).answer], ["render", "stale 404"]);
+  await until(async () => (await visit.copy()()).answer === "render");
 });
 
 test("the props of pages and redirects come back as their JSON", async () => {

@@ -14,6 +14,8 @@ import type { Hit } from "./values.js";
 
 /** A standalone output gets all files of this folder. */
 const STAMP = "pages/_scatterhoard.stamp";
+/** Lists the pages that were not found during the build, and have existed since. */
+const PUBLISHED = "pages/_scatterhoard.published";
 const DEFAULT_HANDLER = "next/dist/server/lib/incremental-cache/file-system-cache.js";
 
 /** The fields that this package uses of the argument of a handler's constructor. */
@@ -42,6 +44,7 @@ export class Build {
   readonly failedKeys = new Set<string>();
   private readonly buildId?: string;
   private readonly notFoundPaths: Set<string>;
+  private readonly publishedKeys: Set<string>;
 
   static of(serverDistDir: string): Build {
     const folder = path.resolve(serverDistDir);
@@ -50,6 +53,7 @@ export class Build {
 
   private constructor(private readonly folder: string) {
     this.buildId = this.read("../BUILD_ID");
+    this.publishedKeys = new Set(this.read(PUBLISHED)?.split("\n"));
     const stamp = this.read(STAMP);
     // A build has no stamp if it has rendered nothing, or has only the handler for "use cache".
     this.digest = this.digestOf(stamp ? [STAMP] : this.codeFiles());
@@ -73,6 +77,17 @@ export class Build {
   /** Returns true if `getStaticProps` has returned `notFound` during the build. */
   isNotFound(key: string): boolean {
     return this.notFoundPaths.has(key.replace(/^\/route-cache\/PAGES\/\w+\/\$/, ""));
+  }
+
+  isPublished(key: string): boolean {
+    return this.publishedKeys.has(key);
+  }
+
+  /** Records that a page exists. As with the default handler, this survives a restart if the folder is writable. */
+  markPublished(key: string): void {
+    if (!this.isNotFound(key) || this.isPublished(key)) return;
+    this.publishedKeys.add(key);
+    fs.appendFile(path.resolve(/* turbopackIgnore: true */ this.folder, PUBLISHED), `${key}\n`, () => undefined);
   }
 
   /** Reads a page with the default handler of Next.js, because the layout of the files changes between releases. */

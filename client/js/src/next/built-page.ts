@@ -4,8 +4,7 @@
  * It counts as an entry that began with the build. The key of a later render can be evicted, so the journal records
  * that the built page was replaced.
  *
- * Without the option, only a 404 may answer: if the journal proves that the page was not published, or else as a stale
- * entry after a failed render.
+ * Without the option, only a 404 may answer, if the journal proves that the page was not published.
  */
 import { messageOf } from "../log.js";
 import { Build, type HandlerContext } from "./build.js";
@@ -35,7 +34,7 @@ export class BuiltPage {
     const isNotFound = this.build.isNotFound(this.key);
     const isTrusted = isEnabled(OPTION) || (isNotFound && journal.isCompleteSince(beganUs));
     const hasFailed = failedKeys.has(this.key);
-    if (!(isTrusted || (isNotFound && hasFailed)) || renderedUs > beganUs) return undefined;
+    if (!isTrusted || renderedUs > beganUs) return undefined;
     const page = await this.read();
     if (!page) return undefined;
     const { lastModified, ...content } = page;
@@ -45,14 +44,21 @@ export class BuiltPage {
     // A process that has never read the journal knows no invalidation, so the page is only its last resort.
     if (validity === "expired" || !(journal.mirror.isComplete || hasFailed)) return undefined;
     const modifiedUs = journal.clock.toServer(lastModified);
-    return { content, tags, position, beganUs, modifiedUs, isStale: validity === "stale" || !isTrusted };
+    return { content, tags, position, beganUs, modifiedUs, isStale: validity === "stale" };
+  }
+
+  /** Returns true if the known part of the journal has a render since the build. */
+  isReplaced(): boolean {
+    const { journal } = this.entries;
+    const position = journal.positionOfBuild(Math.max(this.build.beganUs, journal.mirror.floor))!;
+    return journal.knownValidityOf(position, [this.tag]) === "expired";
   }
 
   /** Records a new render. One on demand counts without the option too, because other instances may have it. */
   async replace(value: Value, { isOnDemand }: { isOnDemand: boolean }): Promise<void> {
     // Next.js also stores the 404 again after a failed render. Only one on demand concerns other builds.
-    if (!value && !isOnDemand && this.build.isNotFound(this.key)) return;
-    if (await (isOnDemand ? this.read() : this.find())) await this.entries.journal.invalidate([this.tag], 0);
+    const isFirst = () => (this.build.isNotFound(this.key) ? value && !this.isReplaced() : this.find());
+    if (await (isOnDemand ? this.read() : isFirst())) await this.entries.journal.invalidate([this.tag], 0);
     this.build.failedKeys.delete(this.key);
   }
 

@@ -1,4 +1,5 @@
 /** The `cacheHandler` of Next.js: pages, route handlers, and the data of `fetch` and `unstable_cache`. */
+import { detached } from "../runtime.js";
 import { Build, type HandlerContext, stampBuild } from "./build.js";
 import { BuiltPage } from "./built-page.js";
 import { localTime } from "./clock.js";
@@ -51,11 +52,13 @@ export class Handler {
       this.#start ??= { localMs, serverUs: entries.journal.clock.toServer(localMs) };
       return hit;
     });
-    // After a miss, Next.js would store the 404 of the build, although the page may have been published since.
-    return hit ?? (context.kind === "PAGES" && !isBuilding() && this.#build.isNotFound(key) ? EXPIRED : null);
+    if (context.kind !== "PAGES" || isBuilding() || !this.#build.isNotFound(key)) return hit ?? null;
+    if (hit?.value) this.#build.markPublished(key);
+    return hit ?? detached(() => this.#substituteForNotFound(key));
   }
 
   async set(key: string, value: Value, context: SetContext): Promise<void> {
+    if (value && !isBuilding()) this.#build.markPublished(key);
     await withEntries(async (entries, traced) => {
       const isData = value?.kind === "FETCH";
       const name = isData ? entries.nameOf("data", key) : this.#nameOfPage(entries, key);
@@ -92,6 +95,15 @@ export class Handler {
 
   get #build(): Build {
     return Build.of(this.serverDistDir);
+  }
+
+  /**
+   * After a miss, Next.js would store the 404 of the build, although the page may have been published since. So the page
+   * renders. A request waits for that only after a known publication: the source may have existed only for the build.
+   */
+  #substituteForNotFound(key: string): Hit {
+    if (this.#build.isPublished(key) || this.#builtPages.get(key)?.isReplaced()) return EXPIRED;
+    return { value: null, cacheControl: { revalidate: 1 }, lastModified: olderThan(1) };
   }
 
   /** Data survives a deployment, as in the default cache of Next.js. */
