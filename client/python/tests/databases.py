@@ -16,11 +16,11 @@ class Sqlite:
 
 
 @contextlib.contextmanager
-def working(database, urls, queue, tables, folder, offset=0):
+def working(database, urls, queue, tables, folder, offset=0, flags=()):
     """With --strict-keys, a key that is not in the form of the Rust library becomes a dead letter."""
     arguments = ["--database", database.url, "--nodes", *urls, "--queue", queue, "--table", *tables]
     variables = {"HOARD_WRITER_HTTP": f"127.0.0.1:{PORT + 3000 + offset}"}
-    writer = Writer([*arguments, "--strict-keys", "--period", "50"], variables, folder / "writer.log")
+    writer = Writer([*arguments, *flags, "--strict-keys", "--period", "50"], variables, folder / "writer.log")
     try:
         writer.start()
         yield

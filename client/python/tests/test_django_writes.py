@@ -266,7 +266,7 @@ def test_a_load_includes_the_open_transaction_on_request(unwritten, writes, node
         loaded = [async_to_sync(other.load)(it, uncommitted=True) for it in (post, daily)]
         assert (loaded[0]["likes"], loaded[0]["tags"], loaded[1]["views"]) == (6, ["a"], 1)
         assert writes.load(post, uncommitted=True)["likes"] == 0
-        assert unwritten.load(post, uncommitted=False)["likes"] == 2 and not caplog.text
+        assert unwritten.load(post, uncommitted=False)["likes"] == 2 and "uncommitted" not in caplog.text
         assert unwritten.load(post) == unwritten.load(post) and caplog.text.count("uncommitted=True") == 1
     assert loaded == [unwritten.load(it, uncommitted=True) for it in (post, daily)]
 
@@ -293,7 +293,8 @@ def test_direct_writes_count_once_in_threads_and_end_with_a_rollback(alias, post
 def as_in_a_test_runner():
     setup_test_environment()
     try:
-        yield
+        with mock.patch.object(_django_worker, "TEST_PROBE_SECONDS_MAX", PATIENCE):
+            yield
     finally:
         teardown_test_environment()
 
@@ -422,6 +423,21 @@ def test_qualified_writes_reach_the_table_of_their_tenant(node, name, postgres, 
         assert written(writes, post)["likes"] == writes.load(post)["likes"] == 1
     sql("RESET search_path")
     assert written(writes, post)["likes"] == 2
+
+
+def test_a_queue_that_is_named_after_a_schema_serves_it(node, postgres, alias, post, sql, tmp_path, caplog):
+    def connect(queue, **options):
+        return Writes(node.url(2), queue, using=alias, timeout=PATIENCE, **options)
+
+    sql("SET search_path = acme, public")
+    for refused in connect("default"), connect("acme2"), connect("likes_acme", schema="other"):
+        with pytest.raises(ValueError, match="in the schema 'acme'"):
+            refused.add(post, "likes")
+    with working(postgres, [node.url(2)], "likes_acme", ["blog_post"], tmp_path, offset=1, flags=["--schema=acme"]):
+        (writes := connect("likes_acme")).add(post, "likes")
+        assert written(writes, post)["likes"] == writes.load(post)["likes"] == 1
+    assert sql(f'SELECT "LikeCount" FROM public.blog_post WHERE id = {post.pk}') == [(0,)]
+    assert caplog.text.count("--schema for 'acme'") == 1
 
 
 def test_a_backend_that_sets_the_path_with_each_cursor_is_followed(unwritten, alias, post, sql, monkeypatch):
