@@ -80,8 +80,9 @@ export class Cache<Value = unknown> {
    *   stores a placeholder, which blocks `SET NX`.
    * - A call waits for at most two loads that give it no result, and not at all for another process if the last value
    *   of its key could not be stored.
-   * - A call inside a loader does not wait for a load in this process that waits for that loader. The loader of a batch
-   *   waits two seconds for other processes. Then the call loads without caching. Other deadlocks last for `leaseMs`.
+   * - A call inside a loader does not wait for a load in this process that waits for that loader. It waits a second for
+   *   one that other code has started, and inside a batch two seconds for other processes. Then it loads without
+   *   caching. Other deadlocks last for `leaseMs`, or for `nestedWaitMs`.
    */
   async getOrLoad<Loaded extends Value | undefined>(
     key: Key,
@@ -93,7 +94,7 @@ export class Cache<Value = unknown> {
     const lifetime = this.#checkLoad(loader, options);
     const near = this.#getNearAndVerify(name, loader);
     if (near !== MISS) return near;
-    return this.#loadOne(name, { loader: loaderOf(name, loader), lifetime, signal: options?.signal });
+    return this.#loadOne(name, { loader: loaderOf(name, loader), origin: loader, lifetime, signal: options?.signal });
   }
 
   /**
@@ -116,7 +117,7 @@ export class Cache<Value = unknown> {
     this.#checkLoad(loader, options);
     const { ttlMs = Math.max(settings.ttlMs, PERIODS_MIN * times.everyMs), tags, signal } = options;
     const lifetime = new Lifetime(settings, { ttlMs, tags }, times.everyMs);
-    const request = { loader: loaderOf(name, loader), lifetime, signal: undefined };
+    const request = { loader: loaderOf(name, loader), origin: loader, lifetime, signal: undefined };
     const near = this.#getNearAndVerify(name, loader);
     const read = near === MISS ? this.#loadOne(name, { ...request, signal }) : Promise.resolve(near);
     this.#refreshes ??= new Refreshes(this.#context);
@@ -154,7 +155,7 @@ export class Cache<Value = unknown> {
       }
       return new Map(names.map((name) => [name, values.get(name)]));
     };
-    return this.#readMany(named, { loader: loadMany, lifetime, signal: options?.signal });
+    return this.#readMany(named, { loader: loadMany, origin: loader, lifetime, signal: options?.signal });
   }
 
   /** Returns a function that caches its results. The name must be unique within this cache. */

@@ -1,6 +1,7 @@
 /** Cached functions, and the keys of their calls: `byEmail("ada@example.com")`. */
 import { createHash } from "node:crypto";
 import type { SetOptions } from "./lifetime.js";
+import { WRAPPED } from "./loading/nesting.js";
 import { type Log, messageOf } from "./log.js";
 import { checkBoolean, checkOptions } from "./settings.js";
 import { canonicalText, literalOf } from "./values/canonical.js";
@@ -78,6 +79,7 @@ export function cacheFunction<Args extends unknown[], Result, This>(
     const { key, packed } = identify(self, args);
     // The function runs after a lookup. By then, the caller may have changed the objects that the key was made of.
     const loader = () => original.apply(self, packed && !select ? (copyOf(unpack(packed, types)) as Args) : args);
+    loader[WRAPPED] = original;
     const ownTags = typeof tags === "function" ? tags.apply(self, args) : tags;
     return (await backend.getOrLoad(key, loader, { ttlMs, softTtlMs, tags: ownTags })) as Awaited<Result>;
   }

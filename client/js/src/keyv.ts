@@ -5,7 +5,7 @@ import { Cache } from "./cache.js";
 import { Unavailable } from "./errors.js";
 import type { Key } from "./keys.js";
 import { Log } from "./log.js";
-import { type CacheOptions, PATIENCE } from "./settings.js";
+import { type CacheOptions, FAILS_FAST } from "./settings.js";
 
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- No other type fits the declarations of both releases.
 type ByRelease = any;
@@ -18,6 +18,7 @@ export type KeyvScatterhoardOptions = Omit<
   | "nullIsNotFound"
   | "jitter"
   | "leaseMs"
+  | "nestedWaitMs"
   | "degradedLoadsMax"
   | "refreshesMax"
   | `verify${string}`
@@ -39,7 +40,7 @@ export class KeyvScatterhoard extends EventEmitter {
   constructor(options: KeyvScatterhoardOptions) {
     super();
     // The callers of a store can fall back to their source, like those with a loader.
-    const own = { ttlMs: options.ttlMs ?? Infinity, jitter: 0, [PATIENCE]: 1 };
+    const own = { ttlMs: options.ttlMs ?? Infinity, jitter: 0, [FAILS_FAST]: true };
     this.#cache = new Cache({ ...options, ...own });
     this.#log = new Log(options.name, options.onWarning);
     this.#name = options.name;

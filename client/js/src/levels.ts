@@ -60,7 +60,7 @@ export class Levels {
     readonly telemetry?: Telemetry,
   ) {
     const transport = transportOf(settings);
-    this.client = new Client(transport, log, telemetry);
+    this.client = new Client(transport, log, telemetry, settings.outagePatienceMs);
     this.tracking = transport.tracking;
     this.near =
       this.tracking && new NearCache(this.tracking, settings.nearBytes, settings.maxStalenessMs, settings.prefix);

@@ -30,6 +30,8 @@ export interface CacheOptions extends TelemetryOptions {
   maxStalenessMs?: number;
   /** Time for which others wait for a loader. Then the next caller loads too. Default: 12,000. */
   leaseMs?: number;
+  /** A call inside a loader waits at most so long for another load, and then loads without caching. Default: no limit. */
+  nestedWaitMs?: number;
   /** Time after which a loader runs without the cluster. Other calls fail after five times as long. Default: 1,000. */
   timeoutMs?: number;
   /** Number of loaders that may run at once without the cluster. Default: 16. */
@@ -67,6 +69,7 @@ const NUMBERS = {
   // The maximum is that of the server.
   leaseMs: { default: 12_000, min: 1, max: 600_000 },
   timeoutMs: { default: 1000, min: 1, max: Number.MAX_SAFE_INTEGER },
+  nestedWaitMs: { default: Infinity, min: 1, max: Infinity },
   degradedLoadsMax: { default: 16, min: 1, max: Infinity },
   pendingInvalidationsMax: { default: 1 << 16, min: 0, max: Infinity },
   pendingWriteBytesMax: { default: 256 << 20, min: 1, max: Infinity },
@@ -80,14 +83,15 @@ type NumberOption = keyof typeof NUMBERS;
 /** Calls that cannot fall back to a loader wait for this many timeouts. */
 export const PATIENT_TIMEOUTS = 5;
 
-/** The key of an internal option that replaces that number. */
-export const PATIENCE = Symbol("patience");
+/** The key of an internal option: during an outage, they wait for only one. */
+export const FAILS_FAST = Symbol("failsFast");
 
 export interface Settings extends Record<NumberOption, number> {
   addresses: Address[];
   name: string;
   prefix: string;
   patienceMs: number;
+  outagePatienceMs: number;
   /** A loader that has run for this long counts as hung. */
   hungMs: number;
   backgroundReload: boolean;
@@ -96,7 +100,7 @@ export interface Settings extends Record<NumberOption, number> {
   types: CustomTypes;
 }
 
-export function parseSettings(options: CacheOptions & { [PATIENCE]?: number }): Settings {
+export function parseSettings(options: CacheOptions & { [FAILS_FAST]?: boolean }): Settings {
   if (!("zstdCompressSync" in zlib)) throw new Error("scatterhoard needs Node.js 22.15 or later, for zstd");
   const others = ["urls", "name", "backgroundReload", "nullIsNotFound", "compression", "types", "onWarning"];
   checkOptions(options, [...others, ...TELEMETRY_OPTIONS, ...Object.keys(NUMBERS)]);
@@ -111,7 +115,8 @@ export function parseSettings(options: CacheOptions & { [PATIENCE]?: number }): 
     addresses: parseAddresses(options.urls),
     name,
     prefix: `${encodeText(name)}:`,
-    patienceMs: (options[PATIENCE] ?? PATIENT_TIMEOUTS) * numbers.timeoutMs,
+    patienceMs: PATIENT_TIMEOUTS * numbers.timeoutMs,
+    outagePatienceMs: options[FAILS_FAST] ? numbers.timeoutMs : Infinity,
     hungMs: numbers.leaseMs + PATIENT_TIMEOUTS * numbers.timeoutMs,
     backgroundReload: checkBoolean("backgroundReload", options.backgroundReload),
     nullIsNotFound: checkBoolean("nullIsNotFound", options.nullIsNotFound),

@@ -4,7 +4,7 @@ import { createCache } from "cache-manager";
 import { Keyv as Keyv5 } from "keyv";
 import { Keyv as Keyv6 } from "keyv6";
 import { KeyvScatterhoard, Unavailable } from "scatterhoard";
-import { Client } from "../dist/esm/connection/client.js";
+import { Link } from "../dist/esm/connection/link.js";
 import { never } from "./support/caches.js";
 import { Node, PATIENCE_MS, PORT, Relay, until } from "./support/servers.js";
 
@@ -105,9 +105,43 @@ test("a wrong port or password causes one warning", async () => {
   }
 });
 
-test("each call of the store waits for one timeout", async (t) => {
-  const { mock } = t.mock.method(Client.prototype, "send");
-  const store = storeOf("patience");
-  for (const method of ["get", "set", "delete", "clear"]) await store[method]("key", 1);
-  assert.equal(Math.max(...mock.calls.map((it) => Math.round(it.arguments[1].timeoutMs))), PATIENCE_MS);
+/** Returns a store, and a function that returns the timeouts after which a call has failed. Each attempt takes one. */
+async function storeWithSlowAttempts(t) {
+  // Its own connection: the stores of other tests may still retry a deletion.
+  const name = crypto.randomUUID();
+  const store = storeOf(name, { urls: `${relay.url}?client_name=${name}`, onWarning() {} });
+  await store.get("key");
+  const { uptime } = process;
+  const { exchange } = Link.prototype;
+  let count = 0;
+  t.mock.method(process, "uptime", () => uptime() + (count * PATIENCE_MS) / 1000);
+  t.mock.method(Link.prototype, "exchange", function (request) {
+    return exchange.call(this, request).finally(() => String(request.commands).includes(name) && count++);
+  });
+  t.after(() => (relay.heal(), store.disconnect()));
+  async function timeoutsOf(call) {
+    const before = count;
+    await assert.rejects(call(), Unavailable);
+    return count - before;
+  }
+  return { store, timeoutsOf };
+}
+
+test("a call waits five timeouts for a failover, and later calls one until the cluster is back", async (t) => {
+  const { store, timeoutsOf } = await storeWithSlowAttempts(t);
+  const read = () => store.get("key");
+  for (const call of [read, () => store.delete("other")]) {
+    relay.isolate();
+    assert.equal(await timeoutsOf(call), 5);
+    if (call === read) assert.equal(await timeoutsOf(read), 1);
+    relay.heal();
+    await read();
+  }
+});
+
+test("a call waits one timeout if no node accepts a connection", async (t) => {
+  const { store, timeoutsOf } = await storeWithSlowAttempts(t);
+  await store.disconnect();
+  relay.cut();
+  assert.equal(await timeoutsOf(() => store.get("key")), 1);
 });

@@ -289,3 +289,36 @@ test("callers that leave one after the other cause no stampede", async () => {
   await Promise.all([...leaving, ...[1, 2, 3].map(() => cache.getOrLoad(1, () => sleep(5)))]);
   assert.equal(cache.stats().loads, 4);
 });
+
+test("loaders that hold a pool share a second load, if other code has started one that needs the pool", async () => {
+  const starters = [
+    (cache, rates) => rates(),
+    (cache, rates) => cache.cached("page", () => rates())(),
+    (cache, rates, query) => cache.twin().getOrLoad("rates()", query),
+  ];
+  const runs = starters.map(async (start) => {
+    const cache = open("memory://");
+    const [transaction, pool] = [new AsyncLocalStorage(), Promise.withResolvers()];
+    let count = 0;
+    const query = () => (count++, transaction.getStore() ? sleep(1100, 2) : pool.promise);
+    const rates = cache.cached("rates", query);
+    const price = cache.cached("price", () => transaction.run(true, rates));
+    const blocked = start(cache, rates, query);
+    await until(() => count === 1);
+    assert.deepEqual(await Promise.all([1, 2, 3].map((id) => price(id))), [2, 2, 2]);
+    pool.resolve(3);
+    assert.deepEqual([await blocked, await rates(), count], [3, 3, 2]);
+  });
+  await Promise.all(runs);
+});
+
+test("nestedWaitMs ends the wait of a nested call for any load, but not that of other calls", async () => {
+  const cache = open(node.url, { nestedWaitMs: 1 });
+  await node.ask("HOARD.GET", `${cache.name}:1`, "LEASE", 600_000);
+  const plain = cache.getOrLoad(1, never);
+  for (const it of [cache, cache.twin()]) {
+    assert.equal(await open("memory://").getOrLoad(2, () => it.getOrLoad(1, () => "own")), "own");
+  }
+  await cache.twin().set(1, "shared");
+  assert.equal(await plain, "shared");
+});

@@ -47,7 +47,9 @@ async function execute(command, signal) {
   const cache = caches.get(command.cache);
   const { everyMs, idleMs, ...options } = renamed(command.options, camelCase);
   const inOrder = (values) => args.map((key) => values.get(key));
-  const loadMany = async (keys) => new Map(Object.entries(await load(command, keys)));
+  // One function for all calls: a nested call waits only a second for a load that other code has started.
+  const loader = async (keys) =>
+    Array.isArray(keys) ? new Map(Object.entries(await load(command, keys))) : load(command);
   switch (command.op) {
     case "open":
       addresses.set(command.cache, { urls: args[0], name: args[1] });
@@ -55,11 +57,11 @@ async function execute(command, signal) {
     case "cancel":
       return controllers.get(args[0]).abort();
     case "load":
-      return cache.getOrLoad(args[0], () => load(command), { ...options, signal });
+      return cache.getOrLoad(args[0], loader, { ...options, signal });
     case "load_many":
-      return inOrder(await cache.getOrLoadMany(args, loadMany, { ...options, signal }));
+      return inOrder(await cache.getOrLoadMany(args, loader, { ...options, signal }));
     case "load_refreshed":
-      return cache.getOrLoadRefreshed(args[0], { everyMs, idleMs }, () => load(command), options);
+      return cache.getOrLoadRefreshed(args[0], { everyMs, idleMs }, loader, options);
     case "get_many":
       return inOrder(await cache.getMany(args));
     case "invalidate":

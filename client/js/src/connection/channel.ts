@@ -16,6 +16,7 @@ export class Channel {
   private connecting?: Promise<CacheError | undefined>;
   private addressIndex?: number;
   private hasConnected = false;
+  private failedConnectsCount = 0;
   /** The time since which the node has served no command. */
   private rejectsSince?: number;
   /** Known after a refusal, until the next connection ends: a new cluster may have another limit. */
@@ -25,6 +26,10 @@ export class Channel {
     private readonly route: Route,
     private readonly events?: Omit<ConnectionEvents, "onReply">,
   ) {}
+
+  get isUnreachable(): boolean {
+    return this.failedConnectsCount >= this.route.addresses.length;
+  }
 
   /** Returns a reply or an error for each command, after one attempt. */
   exchange(request: Request): Promise<Reply[]> {
@@ -64,6 +69,7 @@ export class Channel {
     this.addressIndex = ((this.addressIndex ?? randomInt(addresses.length)) + 1) % addresses.length;
     const connection = await connect(addresses[this.addressIndex]!, this.route);
     this.connecting = undefined;
+    this.failedConnectsCount = connection instanceof CacheError ? this.failedConnectsCount + 1 : 0;
     if (connection instanceof CacheError) return connection;
     if (connection.error) return new NotDone(connection.error.message);
     connection.events = {

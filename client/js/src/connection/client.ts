@@ -35,11 +35,15 @@ export class Client {
   private failuresCount = 0;
   private pausedUntil = 0;
   private isOpen = false;
+  /** A request has run out of time, and none has succeeded since. */
+  private hasTimedOut = false;
 
+  /** `outageTimeoutMs` limits all timeouts after one has passed, and while no node is reachable: that is no failover. */
   constructor(
     private readonly transport: Transport,
     private readonly log: Log,
     private readonly telemetry?: Telemetry,
+    private readonly outageTimeoutMs = Infinity,
   ) {}
 
   /** Returns a reply or an error for each command. */
@@ -60,11 +64,14 @@ export class Client {
     if (!this.isOpen) this.transport.retain?.();
     this.isOpen = true;
     const { timeoutMs, onReply, onLateReply } = options;
-    const request = { commands, deadline: now() + timeoutMs, onReply, onLateReply };
+    const outageDeadline = now() + Math.min(timeoutMs, this.outageTimeoutMs);
+    const request = { commands, deadline: this.hasTimedOut ? outageDeadline : now() + timeoutMs, onReply, onLateReply };
     const replies = await this.transport.exchange(request);
     if (this.failuresCount > 0 || replies.some((reply) => reply instanceof CacheError)) {
-      await this.retry(request, replies, options.isAtMostOnce ? NotDone : Unavailable);
+      const deadline = () => (this.transport.isUnreachable ? outageDeadline : request.deadline);
+      await this.retry(request, replies, options.isAtMostOnce ? NotDone : Unavailable, deadline);
       this.record(replies);
+      this.hasTimedOut = this.failuresCount > 0 && (this.hasTimedOut || now() + RETRY_MS_MAX >= deadline());
       if (options.isReadOnly) return replies.map((it) => (it instanceof InDoubt ? new NotDone(it.message) : it));
     }
     return replies;
@@ -85,10 +92,10 @@ export class Client {
   }
 
   /** Replaces the errors of this class in `replies`, until the deadline. */
-  private async retry(request: Request, replies: Reply[], Retried: typeof Unavailable): Promise<void> {
+  private async retry(request: Request, replies: Reply[], Retried: typeof Unavailable, deadline: () => number) {
     for (const pauseMs of retryPauses()) {
       const failed = [...replies.keys()].filter((index) => replies[index] instanceof Retried);
-      if (failed.length === 0 || now() + pauseMs >= request.deadline) return;
+      if (failed.length === 0 || now() + pauseMs >= deadline()) return;
       await sleep(pauseMs);
       if (!this.isOpen) return;
       const commands = failed.map((index) => request.commands[index]!);

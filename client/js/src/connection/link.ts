@@ -21,6 +21,8 @@ const links = shared("links", () => new Map<string, Link>());
 export interface Transport {
   /** Present if near caches can be used. */
   readonly tracking?: Tracking;
+  /** True if the last attempt to connect has failed for each address. */
+  readonly isUnreachable?: boolean;
   /** Returns a reply or an error for each command, after one attempt. */
   exchange(request: Request): Promise<Reply[]>;
   retain?(): void;
@@ -53,6 +55,10 @@ export class Link implements Transport {
     for (const { tracking, route } of links.values()) {
       if (tracking && route.addresses.some((it) => databases.includes(databaseOf(it)))) yield tracking;
     }
+  }
+
+  get isUnreachable(): boolean {
+    return this.main.isUnreachable;
   }
 
   exchange(request: Request): Promise<Reply[]> {

@@ -58,9 +58,10 @@ export class Call {
     private readonly names: string[],
   ) {
     this.arrivedAt = context.flights.tick();
-    this.givesUpAt = this.startedAt + WAIT_LEASES_MAX * context.levels.settings.leaseMs;
-    this.waiter = new Waiter(context.source.databases, () => this.missingNames());
+    this.waiter = new Waiter(context.source.databases, () => this.missingNames(), request.origin);
     this.isNested = this.waiter.outer.length > 0;
+    const { leaseMs, nestedWaitMs } = context.levels.settings;
+    this.givesUpAt = this.startedAt + Math.min(WAIT_LEASES_MAX * leaseMs, this.isNested ? nestedWaitMs : Infinity);
   }
 
   /** Returns a value or `undefined` for each name. */
@@ -90,6 +91,11 @@ export class Call {
     return this.fruitlessWaitsCount < FRUITLESS_WAITS_MAX && !this.waiter.impatient.has(name);
   }
 
+  /** No name of a key begins with a colon. */
+  private flightNameOf(name: string): string {
+    return this.waiter.diverted.has(name) ? `:${this.waiter.path}:${name}` : name;
+  }
+
   /** Starts flights for the names that have none to wait for. Returns the outcomes of the others. */
   private join(names: string[]): Map<string, Promise<Outcome>> {
     this.request.signal?.throwIfAborted();
@@ -99,13 +105,14 @@ export class Call {
     const deadline = time + Math.max(levels.settings.leaseMs, 2 * (time - this.startedAt));
     const followed = new Map<string, Promise<Outcome>>();
     for (const name of names) {
-      const flight = flights.find(name);
+      const key = this.flightNameOf(name);
+      const flight = flights.find(key);
       if (!flight) {
-        this.owned.set(name, flights.start(name, deadline));
+        this.owned.set(name, flights.start(key, deadline));
       } else if (this.isPatient(name) && levels.unstorable.reasonOf(name) !== "uncacheable") {
         followed.set(name, flight.follow(this.isNested ? this.givesUpAt : Infinity));
       } else {
-        this.owned.set(name, new Flight(deadline));
+        this.owned.set(name, new Flight(key, deadline));
       }
     }
     return followed;
@@ -159,7 +166,10 @@ export class Call {
         for (const name of this.owned.keys()) this.waiter.own(name);
         this.countHandovers(lookups);
         await this.loadAndReload(lookups, leaseEndsAt);
-        if (this.isNested) this.waiter.findDeadlocks(this.owned.keys());
+        if (!this.isNested || !this.waiter.findDeadlocks(this.owned.keys())) continue;
+        for (const [name, flight] of this.owned) {
+          if (flight.name !== this.flightNameOf(name)) this.endFlight(name, { kind: "abandoned" });
+        }
       }
     } finally {
       for (const name of this.owned.keys()) this.endFlight(name, { kind: "abandoned" });
@@ -192,7 +202,7 @@ export class Call {
   }
 
   private endFlight(name: string, outcome: Outcome): void {
-    this.context.flights.end(name, this.owned.get(name)!, outcome);
+    this.context.flights.end(this.owned.get(name)!, outcome);
     this.owned.delete(name);
     this.waiter.disown(name);
   }
@@ -200,7 +210,9 @@ export class Call {
   private async loadAndReload(lookups: Map<string, Lookup>, leaseEndsAt: number): Promise<void> {
     const { levels } = this.context;
     const { missing, stale, unleased, unreadable, busy } = plan(lookups, { hasGivenUp: now() >= this.givesUpAt });
-    const unawaited = busy.filter((name) => !this.isPatient(name) || levels.unstorable.reasonOf(name));
+    const unawaited = busy.filter(
+      (name) => !this.isPatient(name) || this.waiter.diverted.has(name) || levels.unstorable.reasonOf(name),
+    );
     const leasesOf = (grants: Map<string, Grant>) => new Leases(levels, this.request.lifetime, grants, leaseEndsAt);
     // The cluster grants no lease while it has a value.
     const deletions = await levels.attempt(unreadable.map((name) => ["DEL", name]));

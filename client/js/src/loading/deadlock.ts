@@ -4,13 +4,18 @@
  * A short wait for all such calls would repeat each load that is only slow, so a call needs evidence. The wait-for graph
  * of this process is known; other processes are suspected after some time. A wrong suspicion costs a load, and a missed
  * deadlock ends with the lease.
+ *
+ * Python sees on a stack that a loader waits for a pool. Here, the evidence is the *path* of a call: the code of its own
+ * and its outer loaders. A call on another path than the running load may hold a connection that this load lacks.
  */
 import { now, shared, within } from "../runtime.js";
-import { type OuterLoad, outerLoads, sharesDatabase } from "./nesting.js";
+import { type Origin, type OuterLoad, WRAPPED, outerLoads, sharesDatabase } from "./nesting.js";
 
 const CHECK_MS = 500;
 /** The time for which the loader of a batch waits for other processes. */
 const REMOTE_WAIT_MS_MAX = 2000;
+/** The same for any loader and a load on another path: two checks, whose timers can be early. */
+const OTHER_PATH_WAIT_MS_MAX = 990;
 
 /** The owners of the flights that have missed, in all caches. A detached flight stays here: it still has followers. */
 const ownersByName = shared("owners", () => new Map<string, Set<Waiter>>());
@@ -20,15 +25,27 @@ export class Waiter {
   readonly outer = outerLoads();
   /** The names for which the call must not wait for a lease. */
   readonly impatient = new Set<string>();
+  /** The same, but the call shares a second load with the others on its path. */
+  readonly diverted = new Set<string>();
   /** Its running loader, which delays all its flights. */
   load?: OuterLoad;
   needsPermit = false;
   private flightsCount = 0;
+  private readonly startedAt = now();
+  private pathText?: string;
 
   constructor(
     private readonly databases: readonly string[],
     private readonly missingNames: () => string[],
+    private readonly origin: Origin,
   ) {}
+
+  /** It has the source of the functions, because each call may have new closures. */
+  get path(): string {
+    return (this.pathText ??= [...this.outer.map((load) => load.origin), this.origin]
+      .map((it) => it && Function.prototype.toString.call(it[WRAPPED] ?? it))
+      .join());
+  }
 
   /** Records that the outer loaders wait for this work. */
   async blockOuter<T>(work: () => Promise<T>): Promise<T> {
@@ -59,13 +76,14 @@ export class Waiter {
     return false;
   }
 
-  /** Adds the names whose loads wait for this call to `impatient`. Returns true if there are any. */
+  /** Adds the names whose loads may wait for this call to `impatient` or `diverted`. Returns true if there are any. */
   findDeadlocks(names: Iterable<string>): boolean {
     const seen = new Set<OuterLoad>();
     let hasFound = false;
     for (const name of names) {
-      if (!this.leadsBack(name, seen)) continue;
-      this.impatient.add(name);
+      if (this.leadsBack(name, seen)) this.impatient.add(name);
+      else if (!this.diverted.has(name) && this.suspectsOtherPath(name)) this.diverted.add(name);
+      else continue;
       seen.clear();
       hasFound = true;
     }
@@ -77,7 +95,7 @@ export class Waiter {
     const hasPermit = this.outer.some((load) => load.isDegraded);
     const edges = [{ name: start, databases: this.databases }];
     for (const { name, databases } of edges) {
-      const owners = [...(ownersByName.get(name) ?? [])].filter((it) => sharesDatabase(it.databases, databases));
+      const owners = Waiter.ownersOf(name, databases);
       const isRemote = owners.every((owner) => !owner.load);
       for (const { load, needsPermit, impatient } of owners) {
         if (load ? this.outer.includes(load) : needsPermit && hasPermit) return true;
@@ -90,6 +108,17 @@ export class Waiter {
       }
     }
     return false;
+  }
+
+  private static ownersOf(name: string, databases: readonly string[]): Waiter[] {
+    return [...(ownersByName.get(name) ?? [])].filter((it) => sharesDatabase(it.databases, databases));
+  }
+
+  private suspectsOtherPath(name: string): boolean {
+    if (now() - this.startedAt < OTHER_PATH_WAIT_MS_MAX) return false;
+    // The owner of a second load is no evidence against the first.
+    const first = Waiter.ownersOf(name, this.databases).filter((it) => it.load && !it.diverted.has(name));
+    return first.length > 0 && first.every((owner) => owner.path !== this.path);
   }
 
   /** Unless the data has a cycle, each cycle of loads contains a batch. */

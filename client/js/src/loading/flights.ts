@@ -22,7 +22,10 @@ export class Flight {
   private outcome?: PromiseWithResolvers<Outcome>;
 
   /** Followers take over at the deadline, because a loader may hang. */
-  constructor(readonly deadline: number) {}
+  constructor(
+    readonly name: string,
+    readonly deadline: number,
+  ) {}
 
   get hasFollowers(): boolean {
     return this.outcome !== undefined;
@@ -54,13 +57,13 @@ export class Flights {
   }
 
   start(name: string, deadline: number): Flight {
-    const flight = new Flight(deadline);
+    const flight = new Flight(name, deadline);
     this.flights.set(name, flight);
     return flight;
   }
 
-  end(name: string, flight: Flight, outcome: Outcome): void {
-    if (this.flights.get(name) === flight) this.flights.delete(name);
+  end(flight: Flight, outcome: Outcome): void {
+    if (this.flights.get(flight.name) === flight) this.flights.delete(flight.name);
     flight.end(outcome);
   }
 

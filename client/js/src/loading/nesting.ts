@@ -3,7 +3,13 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { shared } from "../runtime.js";
 import type { Waiter } from "./deadlock.js";
 
+export const WRAPPED = Symbol("wrapped");
+
+/** A loader as the cache has received it. That of a cached function names the function. */
+export type Origin = ((...args: never[]) => unknown) & { [WRAPPED]?: object };
+
 export interface OuterLoad {
+  origin: Origin | undefined;
   /** See `databaseOf`. */
   databases: readonly string[];
   names: ReadonlySet<string>;

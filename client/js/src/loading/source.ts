@@ -9,7 +9,7 @@ import { recordLoad } from "../stats.js";
 import { encode } from "../values/format.js";
 import type { Waiter } from "./deadlock.js";
 import type { Leases } from "./leases.js";
-import { outerLoads, runAsLoad, sharesDatabase } from "./nesting.js";
+import { type Origin, outerLoads, runAsLoad, sharesDatabase } from "./nesting.js";
 import { Semaphore } from "./semaphore.js";
 
 /** Loads of a key inside its own loader. An asynchronous recursion would not overflow the stack. */
@@ -20,6 +20,7 @@ const BACKGROUND_RELOADS_MAX = 16;
 export interface LoadRequest {
   /** A name that the result lacks has no value. Unlike `undefined`, that is not cached. */
   loader: (names: string[], signal: AbortSignal) => Promise<Map<string, unknown>>;
+  origin: Origin;
   lifetime: Lifetime;
   signal: AbortSignal | undefined;
 }
@@ -28,6 +29,7 @@ interface LoadMode {
   isDegraded?: boolean;
   isStored?: boolean;
   caller?: Waiter;
+  origin?: Origin;
 }
 
 export class Source {
@@ -60,7 +62,7 @@ export class Source {
     if (isDegraded) counters.degradedLoads++;
     const startedAt = now();
     const controller = new AbortController();
-    const loading = this.run(names, mode, () =>
+    const loading = this.run(names, { ...mode, origin: request.origin }, () =>
       request.loader(names, signal && !isStored ? signal : controller.signal),
     );
     const abort = () => {
@@ -83,8 +85,9 @@ export class Source {
   }
 
   /** Runs a loader without counting it. */
-  run<T>(names: string[], { isDegraded = false, caller }: LoadMode, loader: () => Promise<T>): Promise<T> {
-    const load = { databases: this.databases, names: new Set(names), isDegraded, caller, calls: new Set<Waiter>() };
+  run<T>(names: string[], { isDegraded = false, caller, origin }: LoadMode, loader: () => Promise<T>): Promise<T> {
+    const { databases } = this;
+    const load = { origin, databases, names: new Set(names), isDegraded, caller, calls: new Set<Waiter>() };
     return runAsLoad(load, () => this.levels.telemetry?.load(names, loader) ?? loader());
   }
 
