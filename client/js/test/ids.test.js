@@ -123,7 +123,9 @@ async function idAt(timeMs, lease) {
   return lease.sequence.next(timeMs);
 }
 
-test("a worker id waits for the claims that the cluster may have lost", async () => {
+test("a worker id waits for the claims that the cluster may have lost", async ({ mock }) => {
+  const uptime = process.uptime();
+  mock.method(process, "uptime", () => uptime);
   const {
     store,
     leases: [first, second],

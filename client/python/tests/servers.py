@@ -95,6 +95,7 @@ class Relay:
 
     def __init__(self, address, target_port):
         self.url = f"redis://{address[0]}:{address[1]}"
+        self._changed = threading.Event()
         self.is_cut = lambda _: False
         self.requests = bytearray()
         self.hold_after = None
@@ -102,6 +103,15 @@ class Relay:
         self._target = ("127.0.0.1", target_port)
         self._address = address
         self.open()
+
+    @property
+    def is_cut(self):
+        return self._is_cut
+
+    @is_cut.setter
+    def is_cut(self, rule):
+        self._is_cut = rule
+        self._wake()
 
     def open(self):
         self._sockets = [socket.create_server(self._address)]
@@ -115,10 +125,15 @@ class Relay:
 
     def close(self):
         self._is_closed = True
+        self._wake()
         for end in self._sockets:
             with contextlib.suppress(OSError):
                 end.shutdown(socket.SHUT_RDWR)
             end.close()
+
+    def _wake(self):
+        changed, self._changed = self._changed, threading.Event()
+        changed.set()
 
     def _holds_replies(self):
         return (part := self.hold_after) and part in self.requests
@@ -140,7 +155,10 @@ class Relay:
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := origin.recv(1 << 16):
-                while not self._is_closed and (self.is_cut(source) or (is_reply and self._holds_replies())):
+                # No polling: nodes keep reconnecting, and hundreds of threads would starve the links that are not cut.
+                while (changed := self._changed) and not self._is_closed and self.is_cut(source):
+                    changed.wait()
+                while not self._is_closed and is_reply and self._holds_replies():
                     time.sleep(0.01)
                 if not is_reply:
                     self.requests += data

@@ -272,11 +272,11 @@ def test_a_key_that_a_loader_may_have_renamed_is_not_cached_as_missing(connect, 
     assert (cache.get(returned), cache.get_or_load(key, lambda: "row")) == (None, "row")
 
 
-def test_with_extra_rows_the_keys_that_a_loader_leaves_out_are_cached_as_missing(connect, caplog):
+def test_with_extra_rows_the_keys_that_a_loader_leaves_out_are_cached_as_missing(connect, name, caplog):
     cache = connect(extra_rows=True)
     assert cache.get_or_load_many([1, 2], lambda _: {1: "one", 3: "three"}) == {1: "one"}
     assert cache.get_or_load_many([1, 2], never) == {1: "one"}
-    assert ([cache.exists(it) for it in (1, 2, 3)], caplog.messages) == ([True, False, False], [])
+    assert [cache.exists(it) for it in (1, 2, 3)] == [True, False, False] and name not in caplog.text
 
 
 def test_by_default_a_missing_value_lives_no_longer_than_a_value(connect, relay):

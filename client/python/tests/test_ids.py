@@ -160,7 +160,8 @@ class UnreliableStore:
             return b"OK"
 
 
-def test_a_late_renewal_waits_for_a_successor_that_a_recovery_has_lost(clock):
+def test_a_late_renewal_waits_for_a_successor_that_a_recovery_has_lost(clock, monkeypatch):
+    monkeypatch.setattr("scatterhoard._id_sequence.monotonic", lambda: 0)
     store = UnreliableStore(SimpleNamespace(random=lambda: 1))
     first, second = (Lease(Config("a", 0, 0, 2000, waits_for_lost_keys=True), store) for _ in range(2))
 
@@ -181,6 +182,7 @@ def test_a_late_renewal_waits_for_a_successor_that_a_recovery_has_lost(clock):
 @pytest.mark.parametrize("fault", ["wrong clocks", "lost keys", "recoveries"])
 def test_no_id_is_repeated_in_a_random_history(fault, seed, clock, monkeypatch):
     """Time has steps of 100 ms, so that two holders of a worker id collide. No monotonic clock stops them."""
+    monkeypatch.setattr("scatterhoard._id_sequence.monotonic", lambda: 0)
     monkeypatch.setattr(_id_lease, "WORKER_IDS_COUNT", 2)
     monkeypatch.setattr(_id_lease, "KEYS_COUNT_MAX", 2)
     store, config = UnreliableStore(chance := random.Random(seed)), Config("a", 0, 0, 2000, waits_for_lost_keys=True)

@@ -289,6 +289,8 @@ class PostgresSite:
         sessions = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename IN ('web', 'relay', 'worker')"
         until(lambda: not self._server.execute(sessions))
         yield None
+        # A session that was still starting would write after the dump.
+        until(lambda: not self._server.execute(sessions))
         for database in DATABASES:
             self._create(database, dump(database), role)
         self._grant_to_application()
