@@ -57,3 +57,20 @@ fn a_comparison_finds_each_difference_in_both_directions_and_writes_nothing() {
         assert!(output.status == Some(3) && output.stdout.contains(&line), "{line}: {output:?}");
     }
 }
+
+#[test]
+fn a_comparison_lists_each_missing_key_among_many_other_differences() {
+    let (redis, cluster) = (RedisServer::start(), Cluster::new(1));
+    let (from, to) = (redis.addr(), any_key(&cluster));
+    let (mut source, mut target) = (Server::open(from, 0), Server::open(to, 0));
+    for number in 0..150 {
+        source.run(&format!("MSET missing{number} 1 changed{number} 1"));
+        target.run(&format!("SET changed{number} 2"));
+    }
+    let out = import(from, to, &["--verify"]).stdout;
+    assert_eq!(["\"missing", "\"changed"].map(|it| out.matches(it).count()), [150, 100], "{out}");
+    assert!(
+        out.contains("not listed: 50 differences") && out.ends_with(": 300 differences\n"),
+        "{out}"
+    );
+}

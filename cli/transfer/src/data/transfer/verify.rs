@@ -23,7 +23,7 @@ use crate::print_text;
 
 /// Exit code after a complete comparison that has found differences.
 const EXIT_DIFFERENT: u8 = 3;
-/// Further differences are only counted.
+/// Further differences are only counted, unless the target lacks the data.
 const LISTED_COUNT_MAX: u64 = 100;
 /// Redis 6 has no absolute deadlines; they are computed from two commands.
 const COMPUTED_DEADLINE_ERROR_MS: u64 = 100;
@@ -34,6 +34,14 @@ pub(super) struct Comparison {
     skips_unsupported: bool,
     pub(super) keys_count: u64,
     differences_count: u64,
+    /// The differences that count towards [`LISTED_COUNT_MAX`].
+    limited_count: u64,
+}
+
+enum Difference {
+    /// The target lacks it. Each is listed, because an operator rescues keys by this list.
+    Missing,
+    Other(String),
 }
 
 /// Compares a source that does not change.
@@ -60,12 +68,15 @@ pub(super) fn run(
     bar.set_length(inventory.keys_counts.values().sum());
     for database in databases {
         if scope.lacks_route(database) && !comparison.skips_unsupported {
-            comparison.add(&format!("database {database}"), "only in the source");
+            comparison.add(&format!("database {database}"), Difference::Missing);
         }
         let Some(route) = scope.route(database) else { continue };
         if !inventory.keys_counts.contains_key(&database) && database != 0 {
             // A cluster of Redis cannot even select it.
-            comparison.add(&format!("database {database}"), "has keys only in the target");
+            comparison.add(
+                &format!("database {database}"),
+                Difference::Other("has keys only in the target".into()),
+            );
             continue;
         }
         let mut scan = KeyScan::new(route, Slots::all(), &primaries);
@@ -100,7 +111,7 @@ fn check_stable(primaries: &mut Primaries, source: &Source) -> anyhow::Result<()
 
 impl Comparison {
     pub(super) fn new(skips_unsupported: bool) -> Self {
-        Self { skips_unsupported, keys_count: 0, differences_count: 0 }
+        Self { skips_unsupported, keys_count: 0, differences_count: 0, limited_count: 0 }
     }
 
     /// Returns the keys that differ now. They may have changed or expired between the two reads.
@@ -122,8 +133,8 @@ impl Comparison {
         route: Route,
         keys: Vec<Vec<u8>>,
     ) -> anyhow::Result<()> {
-        for (key, reason) in self.compare(primaries, sink, route, keys)? {
-            self.add(&format!("key {} of database {}", quoted(&key), route.from), &reason);
+        for (key, difference) in self.compare(primaries, sink, route, keys)? {
+            self.add(&format!("key {} of database {}", quoted(&key), route.from), difference);
         }
         Ok(())
     }
@@ -134,7 +145,7 @@ impl Comparison {
         sink: &mut Sink,
         route: Route,
         keys: Vec<Vec<u8>>,
-    ) -> anyhow::Result<Vec<(Vec<u8>, String)>> {
+    ) -> anyhow::Result<Vec<(Vec<u8>, Difference)>> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
@@ -158,8 +169,12 @@ impl Comparison {
             let in_target =
                 unreadable.iter().find(|it| it.0 == key).and_then(|it| read_error(&it.1));
             let reason = match (read_error(&outcome), in_target) {
-                (Some(error), _) => Some(format!("cannot be read from the source: {error}")),
-                (_, Some(error)) => Some(format!("cannot be read from the target: {error}")),
+                (Some(error), _) => {
+                    Some(Difference::Other(format!("cannot be read from the source: {error}")))
+                }
+                (_, Some(error)) => {
+                    Some(Difference::Other(format!("cannot be read from the target: {error}")))
+                }
                 _ => difference(source.by_key.get(&key), target.by_key.get(&key), error_ms),
             };
             differences.extend(reason.map(|reason| (key, reason)));
@@ -180,9 +195,9 @@ impl Comparison {
             let [in_source, in_target] = [source, &target]
                 .map(|side| side.iter().filter(|it| it.name == *name).collect::<Vec<_>>());
             let reason = match (&in_source[..], &in_target[..]) {
-                ([], _) => "only in the target",
-                (_, []) => "only in the source",
-                _ if in_source != in_target => "the code differs",
+                ([], _) => Difference::Other("only in the target".into()),
+                (_, []) => Difference::Missing,
+                _ if in_source != in_target => Difference::Other("the code differs".into()),
                 _ => continue,
             };
             self.add(&format!("function library {}", quoted(name)), reason);
@@ -190,10 +205,16 @@ impl Comparison {
         Ok(())
     }
 
-    fn add(&mut self, what: &str, reason: &str) {
+    fn add(&mut self, what: &str, difference: Difference) {
         self.differences_count += 1;
-        if self.differences_count <= LISTED_COUNT_MAX {
-            print_text(&format!("differs: {what}: {reason}\n"));
+        match difference {
+            Difference::Missing => print_text(&format!("differs: {what}: only in the source\n")),
+            Difference::Other(reason) => {
+                self.limited_count += 1;
+                if self.limited_count <= LISTED_COUNT_MAX {
+                    print_text(&format!("differs: {what}: {reason}\n"));
+                }
+            }
         }
     }
 
@@ -207,6 +228,12 @@ impl Comparison {
         if !self.has_differences() {
             print_text(&format!("compared {keys}: source and target are equal\n"));
             return ExitCode::SUCCESS;
+        }
+        if let count @ 1.. = self.limited_count.saturating_sub(LISTED_COUNT_MAX) {
+            let unlisted = counted(count, "difference", "differences");
+            print_text(&format!(
+                "not listed: {unlisted}. Each key that is only in the source is listed\n"
+            ));
         }
         let differences = counted(self.differences_count, "difference", "differences");
         print_text(&format!("compared {keys}: {differences}\n"));
@@ -224,24 +251,31 @@ fn read_error(outcome: &Result<(), KeyFailure>) -> Option<&str> {
     }
 }
 
-fn difference(source: Option<&Digest>, target: Option<&Digest>, error_ms: u64) -> Option<String> {
+fn difference(
+    source: Option<&Digest>,
+    target: Option<&Digest>,
+    error_ms: u64,
+) -> Option<Difference> {
     let (source, target) = match (source, target) {
         (None, None) => return None,
-        (Some(_), None) => return Some("only in the source".to_owned()),
-        (None, Some(_)) => return Some("only in the target".to_owned()),
+        (Some(_), None) => return Some(Difference::Missing),
+        (None, Some(_)) => return Some(Difference::Other("only in the target".into())),
         (Some(source), Some(target)) => (source, target),
     };
     if source.kind != target.kind {
-        return Some(format!("a {} in the source, a {} in the target", source.kind, target.kind));
+        return Some(Difference::Other(format!(
+            "a {} in the source, a {} in the target",
+            source.kind, target.kind
+        )));
     }
     if source.value != target.value {
-        return Some("the values differ".to_owned());
+        return Some(Difference::Other("the values differ".to_owned()));
     }
     let deadlines = [source.deadline_ms, target.deadline_ms];
     let [first, second] = deadlines.map(|it| it.unwrap_or(u64::MAX));
     (first.abs_diff(second) > error_ms).then(|| {
         let [source, target] =
             deadlines.map(|it| it.map_or("none".to_owned(), |ms| ms.to_string()));
-        format!("the deadline is {source} in the source, {target} in the target")
+        Difference::Other(format!("the deadline is {source} in the source, {target} in the target"))
     })
 }
