@@ -1,7 +1,7 @@
 # Alert rules for Prometheus. README.md explains how to install them. The name of the scrape job must
 # contain "hoard", with one job for each cluster. Tests: promtool test rules alerts_test.yml
 groups:
-  # Clients get errors now.
+  # Clients get errors now, or their writes will be lost.
   - name: hoard-clients
     rules:
       - alert: HoardDown
@@ -25,6 +25,16 @@ groups:
             Reads and writes of their keys fail with CLUSTERDOWN. If only this node reports it, the node is cut off:
             check its network. Otherwise too many nodes are missing: start them again. To see which, run: hoard recover
             --http {{ $labels.instance }}
+
+      - alert: HoardTwoHistories
+        expr: hoard_forks > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has met another history of its cluster'
+          description: >-
+            Both sides may accept writes, which cannot be merged. Stop one side, move its data folders away, and start it
+            with empty ones. To see the other side, run: hoard status --http {{ $labels.instance }}
 
       - alert: HoardTooFewReplicas
         expr: rate(hoard_errors_total{error="NOREPLICAS"}[5m]) > 0

@@ -56,6 +56,17 @@ tests:
                 The other nodes serve its keys. Start it again with the same settings (systemctl start hoard). If it was
                 removed for good, remove it from the targets of Prometheus.
 
+  - name: a fork pages, unless one side exits
+    interval: 1m
+    input_series:
+      - {series: 'hoard_forks{job="hoard", instance="a:8379"}', values: '0x5 1x10'}
+      - {series: 'hoard_forks{job="hoard", instance="b:8379"}', values: '0x9 1 0x5'}
+    promql_expr_test:
+      - expr: sum by (alertname, instance, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="HoardTwoHistories", instance="a:8379", severity="critical"}', value: 1}
+
   - name: an incomplete cluster is reported
     interval: 1m
     input_series:

@@ -27,6 +27,7 @@ pub(crate) mod membership;
 pub(crate) mod memory_usage;
 pub(crate) mod messages;
 pub(crate) mod metadata;
+pub(crate) mod mutual_lists;
 mod notes;
 pub(crate) mod persistence_mode;
 #[cfg(test)]

@@ -9,7 +9,7 @@ use crate::{
     Child, ClusterMap, ClusterVersion, ConfirmedVoters, DatabaseChange, Epoch, Generation, GroupId,
     InvariantError, Libraries, LostMajority, Member, MemberState, NodeId, Partition,
     PartitionCount, PartitionId, PersistenceMode, Placement, RemovedMember, Replica, ReplicaCounts,
-    ReplicaId, SlotRange, UserRules,
+    ReplicaId, SlotRange, Source, UserRules,
 };
 
 /// One entry of the controller's log.
@@ -208,6 +208,32 @@ pub enum MapChange {
     },
     /// Changes the settings of the databases.
     ChangeDatabases(DatabaseChange),
+    /// As [`Self::RecoverAndHold`] for the partition of the source, and records that.
+    RecoverFromSource {
+        /// The data of the survivor.
+        source: Source,
+        /// The new generation: the current one plus 1.
+        generation: Generation,
+        /// The member with the data to start from.
+        survivor: NodeId,
+        /// The epoch that the placement must still have, if the decision depends on it.
+        placement: Option<Epoch>,
+    },
+    /// Forgets all [sources](ClusterMap::sources), because a survivor may load only a part of its files.
+    ForgetSources,
+}
+
+impl MapChange {
+    /// Returns true if it recovers a partition.
+    #[must_use]
+    pub const fn is_recovery(&self) -> bool {
+        matches!(
+            self,
+            Self::RecoverPartition { .. }
+                | Self::RecoverAndHold { .. }
+                | Self::RecoverFromSource { .. }
+        )
+    }
 }
 
 /// Reason why a change was rejected. The map is unchanged, including its epoch. Every controller replica
@@ -330,12 +356,17 @@ impl ClusterMap {
                 next.set_placement(*group, nodes, *leader)?
             }
             MapChange::RecoverPartition { partition, generation, survivor } => {
-                next.recover_partition(*partition, *generation, *survivor)?;
+                next.recover_partition(*partition, *generation, *survivor, None)?;
             }
             MapChange::RecoverAndHold { partition, generation, survivor, placement } => {
                 next.hold_writes(*partition, *placement)?;
-                next.recover_partition(*partition, *generation, *survivor)?;
+                next.recover_partition(*partition, *generation, *survivor, None)?;
             }
+            MapChange::RecoverFromSource { source, generation, survivor, placement } => {
+                next.hold_writes(source.id.partition, *placement)?;
+                next.recover_partition(source.id.partition, *generation, *survivor, Some(*source))?;
+            }
+            MapChange::ForgetSources => next.sources.clear(),
             MapChange::AllowWrites { partition, generation } => {
                 next.allow_writes(*partition, *generation)?
             }
@@ -533,7 +564,7 @@ impl ClusterMap {
         if self.partitions.entry(id).or_insert(before_first).is_open {
             return Err(ChangeError::Outdated);
         }
-        self.recover_partition(id, generation, node)
+        self.recover_partition(id, generation, node, None)
     }
 
     fn open_database(
@@ -552,6 +583,7 @@ impl ClusterMap {
         id: PartitionId,
         generation: Generation,
         survivor: NodeId,
+        source: Option<Source>,
     ) -> Result<(), ChangeError> {
         if !self.members.contains_key(&survivor) {
             return Err(ChangeError::NotMember(survivor));
@@ -568,6 +600,7 @@ impl ClusterMap {
         partition.initial_replica = replica.id;
         partition.placement =
             Placement { replicas: vec![replica], leader: Some(replica.id), epoch };
+        self.record_source(id, source);
         Ok(())
     }
 }

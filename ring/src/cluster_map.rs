@@ -11,7 +11,7 @@ use crate::codec::socket_addr;
 use crate::{
     ClusterId, Database, DatabaseSettings, Epoch, Generation, GroupId, History, InvariantError,
     NodeId, PartitionId, Partitioning, Persistence, RecoveryRecords, ReplicaId, Slot, SlotRange,
-    Versions,
+    Source, Versions,
 };
 
 /// Maximum number of partitions. Idle groups cost heartbeats, and every replication round has a fixed cost,
@@ -67,6 +67,8 @@ pub struct ClusterMap {
     pub databases: DatabaseSettings,
     /// The generations of the controller.
     pub history: History,
+    /// The earlier generations whose data the partitions have, oldest first.
+    pub sources: Vec<Source>,
     pub(crate) next_replica: ReplicaId,
     /// First slot and id of each partition of the sharded database, in slot order.
     partition_starts: Vec<(Slot, PartitionId)>,
@@ -384,6 +386,7 @@ impl ClusterMap {
             recovery: RecoveryRecords::default(),
             databases: DatabaseSettings::default(),
             history: History::default(),
+            sources: Vec::new(),
             next_replica,
             partition_starts: Vec::new(),
         };
@@ -461,6 +464,7 @@ impl ClusterMap {
             recovery,
             databases,
             history,
+            sources,
             next_replica,
         } = parts;
         Self {
@@ -481,6 +485,7 @@ impl ClusterMap {
             recovery,
             databases,
             history,
+            sources,
             next_replica,
             partition_starts: Vec::new(),
         }
@@ -606,6 +611,7 @@ pub(crate) struct Parts {
     pub(crate) recovery: RecoveryRecords,
     pub(crate) databases: DatabaseSettings,
     pub(crate) history: History,
+    pub(crate) sources: Vec<Source>,
     pub(crate) next_replica: ReplicaId,
 }
 
@@ -676,6 +682,7 @@ mod tests {
         let parts = Parts {
             partitioning: None,
             history: History::default(),
+            sources: Vec::new(),
             master: None,
             recovery: RecoveryRecords::default(),
             databases: DatabaseSettings::default(),

@@ -14,8 +14,8 @@ use crate::cluster_map::Parts;
 use crate::{
     ClusterId, ClusterMap, ClusterSettings, ClusterVersion, DatabaseSettings, Epoch, Feature,
     Generation, History, Libraries, MapChange, Member, NodeId, Partition, PartitionId,
-    Partitioning, Persistence, Placement, RecoveryRecords, RemovedMember, ReplicaId, UserRules,
-    Versions,
+    Partitioning, Persistence, Placement, RecoveryRecords, RemovedMember, ReplicaId, Source,
+    UserRules, Versions,
 };
 
 impl Versioned for ClusterMap {
@@ -74,7 +74,7 @@ impl MapChange {
 
 /// Start of a map that requires more than the first cluster version. Its versions and later fields follow, then
 /// the first form, which starts with the cluster id. No cluster has this id, so both forms can stand in any message.
-/// The fields of versions 3 to 5 come last, while these are active.
+/// The fields of versions 3 to 6 come last, while these are active.
 const VERSIONS_FOLLOW: ClusterId = ClusterId::new(0);
 
 /// Precedes the versions of a map with [`Persistence::is_importing`]. No cluster has this version.
@@ -99,6 +99,7 @@ struct LaterFields {
     version_3: (Option<u8>, Option<NodeId>),
     version_4: (RecoveryRecords, DatabaseSettings),
     version_5: History,
+    version_6: Vec<Source>,
 }
 
 impl From<&ClusterMap> for EncodedMap {
@@ -146,6 +147,7 @@ impl EncodedMap {
             recovery,
             databases,
             history: later.version_5,
+            sources: later.version_6,
             next_replica: self.next_replica,
         };
         ClusterMap::from_parts(parts).map_err(|error| format!("invalid cluster map: {error}"))
@@ -172,11 +174,13 @@ impl Serialize for ClusterMap {
             let has_later_fields = self.versions.allows(Feature::ReplicaChanges);
             let has_records = self.versions.allows(Feature::RecoveryRecords);
             let has_history = self.versions.allows(Feature::Ancestry);
+            let has_sources = self.versions.allows(Feature::Sources);
             let length = 2
                 + usize::from(is_importing)
                 + usize::from(has_later_fields)
                 + usize::from(has_records)
-                + usize::from(has_history);
+                + usize::from(has_history)
+                + usize::from(has_sources);
             let mut tuple = serializer.serialize_tuple(length)?;
             tuple.serialize_element(&VERSIONS_FOLLOW)?;
             if is_importing {
@@ -192,6 +196,9 @@ impl Serialize for ClusterMap {
             if has_history {
                 tuple.serialize_element(&self.history)?;
             }
+            if has_sources {
+                tuple.serialize_element(&self.sources)?;
+            }
             tuple.end()
         }
     }
@@ -200,7 +207,7 @@ impl Serialize for ClusterMap {
 impl<'de> Deserialize<'de> for ClusterMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // The length of the longest form. bincode does not write it, and reads only the elements that are requested.
-        deserializer.deserialize_tuple(11, MapVisitor)
+        deserializer.deserialize_tuple(12, MapVisitor)
     }
 }
 
@@ -241,6 +248,9 @@ impl<'de> Visitor<'de> for MapVisitor {
         }
         if versions.allows(Feature::Ancestry) {
             later.version_5 = next_field(&mut fields)?;
+        }
+        if versions.allows(Feature::Sources) {
+            later.version_6 = next_field(&mut fields)?;
         }
         rest.into_map(cluster, versions, partitioning, settings, later).map_err(A::Error::custom)
     }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::meeting::{GivenUp, Meeting, MeetingAction, Role, Side, meet};
+pub use self::meeting::{GivenUp, Lists, Meeting, MeetingAction, Role, Side, meet};
 pub use self::start::{Company, Place, StartAction, StartFacts, start};
 use crate::{
     ClusterMap, CopyInfo, Epoch, Feature, Generation, GroupId, InvariantError, MapChange, NodeId,
@@ -73,6 +73,7 @@ impl MapChange {
             | Self::AddMemberWithFolder { .. }
             | Self::RecoverPartition { .. }
             | Self::RecoverAndHold { .. }
+            | Self::RecoverFromSource { .. }
             | Self::CreateDatabase { .. }
             | Self::OpenDatabase { .. }
             | Self::FinishReshape { .. }
@@ -98,6 +99,7 @@ impl MapChange {
             | Self::AllowWrites { .. }
             | Self::ConfirmVoters { .. }
             | Self::SetLostMajority { .. }
+            | Self::ForgetSources
             | Self::ChangeDatabases(_) => false,
         }
     }
@@ -139,10 +141,7 @@ impl ClusterMap {
                 let current = self.history.ancestors.last().filter(|it| it.id.1 != copy.node);
                 current.and_then(Ancestor::later_ids_start)
             }
-            GroupId::Partition(id) => {
-                let origin = self.partitioning.origins.get(&id).and_then(|it| it.voters.first());
-                self.partitions.get(&id).map(|it| it.initial_replica).max(origin.map(|it| it.id))
-            }
+            GroupId::Partition(id) => self.current_id(id).map(|it| it.first_replica),
         };
         self.generation(copy.replica.group) == Some(copy.replica.generation)
             && first_id.is_some_and(|first| copy.replica.replica < first)

@@ -139,6 +139,7 @@ impl ClusterMap {
         self.check_persistence()?;
         self.check_records()?;
         self.check_history()?;
+        self.check_sources()?;
         self.check_databases()?;
         require(Libraries::can_hold(&self.libraries.sources), || InvariantError::Libraries)?;
         let can_hold_users = match self.versions.allows(Feature::Users) {

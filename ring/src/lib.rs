@@ -27,8 +27,8 @@ pub use cluster_map::{
 };
 pub use databases::{DatabaseChange, DatabaseSet, DatabaseSettings, InvalidDatabaseSet};
 pub use history::{
-    Ancestor, Company, GenerationId, GivenUp, History, Meeting, MeetingAction, Place, Role, Side,
-    StartAction, StartFacts, meet, start,
+    Ancestor, Company, GenerationId, GivenUp, History, Lists, Meeting, MeetingAction, Place, Role,
+    Side, StartAction, StartFacts, meet, start,
 };
 pub use invariants::{
     HOSTNAME_BYTES_MAX, InvariantError, LABEL_BYTES_MAX, MEMBERS_MAX, is_hostname,
@@ -41,8 +41,8 @@ pub use plan::{
 pub use preference::{RingPoint, ring_points, ring_position};
 pub use recovery::{
     Configuration, ConfirmedVoters, CopyInfo, Decision, Evidence, FolderInfo, LastPositions,
-    LogPosition, LostMajority, Reason, RecoveryRecords, ReplicaInfo, best_copies,
-    controller_has_absent, decide,
+    LogPosition, LostMajority, Reason, RecoveryRecords, ReplicaInfo, Source, SourceId, best_copies,
+    controller_has_absent, decide, source_of,
 };
 pub use replica_counts::ReplicaCounts;
 pub use reshape::{

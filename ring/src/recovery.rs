@@ -21,6 +21,7 @@ mod evidence;
 mod last_positions;
 mod loss;
 mod records;
+mod sources;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +33,7 @@ pub use self::copies::{CopyInfo, best_copies};
 pub use self::evidence::{Configuration, Evidence, FolderInfo, LogPosition, ReplicaInfo};
 pub use self::last_positions::LastPositions;
 pub use self::records::{ConfirmedVoters, LostMajority, RecoveryRecords};
+pub use self::sources::{Source, SourceId, source_of};
 use crate::{
     ClusterMap, Feature, Generation, GroupId, NodeId, PersistenceMode, Placement, Replica,
     ReplicaId, SlotRange,

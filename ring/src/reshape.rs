@@ -234,6 +234,7 @@ impl ClusterMap {
         let mut parents = Vec::new();
         let mut recovered = BTreeSet::new();
         for id in reshape.parents {
+            self.record_parent(id);
             let parent = self.partitions.remove(&id).ok_or(InvariantError::Reshape)?;
             recovered.extend(self.follows_recovery(id, parent.generation).then_some(id));
             self.partitioning.origins.remove(&id);

@@ -120,6 +120,10 @@ pub enum Feature {
     FollowerCounts,
     /// Steps of queues for senders, updates and initial values, and the read of a bucket's newest time.
     RowWrites,
+    /// The sources of partitions in the cluster map, and the deletion of files that were set aside needlessly.
+    Sources,
+    /// The comparison of two nodes' `--join`, and its note in a data folder.
+    JoinLists,
 }
 
 impl Feature {
@@ -159,6 +163,7 @@ impl Feature {
             | Self::FollowerCounts
             | Self::RowWrites
             | Self::SizedBlocks => ClusterVersion(5),
+            Self::Sources | Self::JoinLists => ClusterVersion(6),
         }
     }
 
@@ -196,6 +201,8 @@ impl Feature {
             Self::ForwardedHits => "the hits of forwarded reads",
             Self::FollowerCounts => "a wait for followers",
             Self::RowWrites => "HOARD.WRITE, or a pending update or initial value",
+            Self::Sources => "the source of a recovery",
+            Self::JoinLists => "a comparison of --join",
             Self::OneMaster => "one master",
             Self::Links => "a report about links",
             Self::TimeReset => "a step back of the time",

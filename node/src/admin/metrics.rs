@@ -131,6 +131,11 @@ fn quorums(page: &mut MetricsPage, core: &AdminContext) {
         "Raft groups without a quorum that wait for nodes. Only some nodes report them.",
         core.control.recovery.lost_groups().len(),
     );
+    page.gauge(
+        "hoard_forks",
+        "Other histories of this cluster that this node has contact with. Their writes are never merged.",
+        core.control.forks.warnings().len(),
+    );
     let alive_count = core.partitions.views.borrow().alive.len();
     page.gauge(
         "hoard_members_alive",

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_ring::{
-    ChangeError, ClusterId, ClusterMap, ColdStart, Company, Generation, GroupId, MapChange, Member,
-    NodeId, Reason, StartAction, start,
+    ChangeError, ClusterId, ClusterMap, ColdStart, Company, Feature, Generation, GroupId,
+    MapChange, Member, NodeId, Reason, StartAction, start,
 };
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ use crate::control::context::ControlContext;
 use crate::control::membership::{self, RETRY_INTERVAL};
 use crate::control::persistence_mode;
 use crate::control::recovery::collect::{CollectError, Collection};
-use crate::control::recovery::{self, controller};
+use crate::control::recovery::{self, controller, join_note};
 use crate::control::state_file;
 use crate::control::takeover;
 use crate::partition::copies;
@@ -61,6 +61,7 @@ pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), 
         Some(saved) => Restart::new(core, storage, &saved).await.run().await?,
         None => membership::join_or_create(core).await?,
     }
+    core.shared.spawn(join_note::write(Arc::clone(core)));
     let persistence =
         core.shared.cluster_map.newest().map(|map| map.persistence).unwrap_or_default();
     let (mode, path) = (persistence.mode, storage.folder.path(""));
@@ -260,6 +261,11 @@ impl<'a> Restart<'a> {
         match controller::advance(core, &collection, decision, make).await {
             Ok(Some(map)) => self.start(map, &others().map(|(addr, _)| addr).collect()).await,
             Ok(None) => Ok(Round::Waiting(reason)),
+            Err(obstacle) if !core.address.may_contact_members(&core.shared) => {
+                Ok(Round::Waiting(format!(
+                    "its data folder is at a new address. If its cluster still runs, add a member to --join. Otherwise the cluster {obstacle}"
+                )))
+            }
             Err(obstacle) => Ok(Round::Waiting(format!("the cluster {obstacle}"))),
         }
     }
@@ -329,9 +335,13 @@ impl<'a> Restart<'a> {
             warn!(path = %self.path(), members = ?self.remembered, "the data folder may be old: this address last had other members. Starting alone, as a new cluster");
         }
         let first = self.first_map(collection, map, (core.shared.rng.cluster_id(), &self.former));
-        let first = Arc::new(first.map(|it| self.with_edited_minimum(it)).map_err(|it| {
+        let mut first = first.map(|it| self.with_edited_minimum(it)).map_err(|it| {
             StartError::Refused(format!("this node cannot start its cluster: {it}"))
-        })?);
+        })?;
+        if first.versions.allows(Feature::JoinLists) {
+            controller::record_moves(core, collection, &mut first);
+        }
+        let first = Arc::new(first);
         conf_record::begin(core, &first).await?;
         // The folder takes part in this recovery, although there is no ballot.
         self.storage.folder.record_contact(&collection.cluster_map);
@@ -361,9 +371,7 @@ impl<'a> Restart<'a> {
         let Some(controller) = self.core.partitions.replicas.controller() else { return };
         let lost = first.partitions.keys().map(|&id| (GroupId::Partition(id), Duration::ZERO));
         let lost = lost.collect();
-        let is_recovery = |entry: &[u8]| {
-            matches!(MapChange::decode(entry), Ok(MapChange::RecoverPartition { .. }))
-        };
+        let is_recovery = |entry: &[u8]| MapChange::decode(entry).is_ok_and(|it| it.is_recovery());
         tokio::select! {
             biased;
             () = Box::pin(recovery::recover(self.core, &lost)) => {}

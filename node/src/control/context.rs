@@ -106,7 +106,7 @@ impl ControlContext {
         }
     }
 
-    /// The other histories that this node has met, the files that it has set aside, and its settings that are not in force.
+    /// The files that this node has set aside, and its settings that are not in force.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let sets = self.shared.storage.iter().flat_map(|it| it.folder.sets_aside());
         let sets = sets.map(|path| {
@@ -116,12 +116,7 @@ impl ControlContext {
                 path.display()
             )
         });
-        self.forks
-            .warnings()
-            .into_iter()
-            .chain(sets)
-            .chain(super::setting_warnings::explicit(self))
-            .collect()
+        sets.chain(super::setting_warnings::explicit(self)).collect()
     }
 
     /// Publishes the current metadata of this node by gossip.

@@ -58,7 +58,7 @@ pub(crate) async fn propose(
     // On a full disk, only recoveries are committed, and only if no other entry precedes them.
     if core.shared.storage.as_ref().is_some_and(|it| !it.folder.is_start_recorded())
         && group.file_progress().has_failed
-        && !matches!(change, MapChange::RecoverPartition { .. } | MapChange::RecoverAndHold { .. })
+        && !change.is_recovery()
     {
         return Err(ProposeError::NotLeader);
     }

@@ -3,18 +3,19 @@
 //! A fork has the same cluster id, so its connections and its gossip arrive. Its processes are *strangers*: no map of this node
 //! has listed them, or they have shown another history. They are not in the view, and only their requests about a start or a
 //! recovery are handled. Nodes keep exchanging ancestries with strangers, with the addresses that an operator has given up,
-//! and with members that have another cluster id.
+//! and with members that have another cluster id. Nodes that were given up may return elsewhere, so they are also searched in `--join`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use scatterhoard_cluster::View;
 use scatterhoard_ring::{
-    ClusterMap, Epoch, Feature, GenerationId, GivenUp, LABEL_BYTES_MAX, MEMBERS_MAX, Meeting,
-    MeetingAction, NodeId, Role, Side, meet,
+    ClusterMap, Epoch, Feature, GenerationId, GivenUp, LABEL_BYTES_MAX, Lists, MEMBERS_MAX,
+    Meeting, MeetingAction, NodeId, Role, Side, meet,
 };
 use scatterhoard_wire::{Versioned, socket_addr};
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,7 @@ use tracing::{error, info};
 
 use crate::control::context::ControlContext;
 use crate::control::metadata;
+use crate::control::mutual_lists::{self, MutualLists};
 use crate::control::recovery::new_address::may_be_copy;
 use crate::peer::kind::{Permitted, RequestKind};
 use crate::peer::request::{Request as _, requests};
@@ -86,6 +88,7 @@ pub(crate) struct Forks {
     unfiltered: Mutex<Arc<View>>,
     conflicts_changed: Notify,
     has_doubt: Notify,
+    pub(super) lists: MutualLists,
     /// Set if this node stops for a fork.
     pub(crate) exit_reason: OnceLock<String>,
 }
@@ -95,7 +98,7 @@ struct State {
     /// The processes in the maps of this member, each with the last such epoch.
     listed: BTreeMap<NodeId, Epoch>,
     conflicts: BTreeMap<SocketAddr, Conflict>,
-    /// Addresses that have shown another cluster id since the last exchanges.
+    /// Addresses that have shown another cluster id, or an unknown node with a mutual list, since the last exchanges.
     foreign: BTreeSet<SocketAddr>,
     accepted: Option<GenerationId>,
     rejected: BTreeSet<GenerationId>,
@@ -154,7 +157,7 @@ impl Forks {
         self.state.lock().conflicts.get(&addr).is_some_and(|it| it.is_fork() && is_same(it))
     }
 
-    /// Records that the address of a member belongs to another cluster. That may have continued this one.
+    /// Records that the node at this address is no member, and may have continued this cluster.
     pub(super) fn record_foreign(&self, addr: SocketAddr) {
         self.state.lock().foreign.insert(addr);
     }
@@ -248,8 +251,24 @@ pub(crate) fn handle_request(core: &ControlContext, other: &Ancestry) -> Ancestr
     own_ancestry(core)
 }
 
+/// As [`receive`], after a comparison of the lists if the decision depends on them.
+pub(super) async fn receive_response(
+    core: &ControlContext,
+    addr: SocketAddr,
+    other: &Ancestry,
+) -> MeetingAction {
+    let needs_lists = own_side(core).is_some_and(|own| {
+        let with = |lists| meet(&own, &other.side, role(core), lists);
+        with(Lists::Mutual) != with(Lists::Separate)
+    });
+    if needs_lists {
+        Box::pin(mutual_lists::compare(core, addr)).await;
+    }
+    receive(core, addr, other)
+}
+
 /// Decides about the ancestry of the node at this address.
-pub(super) fn receive(core: &ControlContext, addr: SocketAddr, other: &Ancestry) -> MeetingAction {
+fn receive(core: &ControlContext, addr: SocketAddr, other: &Ancestry) -> MeetingAction {
     let current =
         core.shared.cluster_map.newest().and_then(|it| Some(it.history.ancestors.last()?.id));
     // A restarted node has forgotten the answer of its controller.
@@ -298,6 +317,10 @@ struct Sender<'a> {
     addr: SocketAddr,
 }
 
+fn role(core: &ControlContext) -> Role {
+    if core.shared.is_admitted() { Role::Member } else { Role::Starting }
+}
+
 fn is_conflict(core: &ControlContext, meeting: Meeting) -> bool {
     match meeting.action {
         MeetingAction::Keep | MeetingAction::AskController => false,
@@ -308,8 +331,8 @@ fn is_conflict(core: &ControlContext, meeting: Meeting) -> bool {
 
 /// Executes the decision, except for an adoption. `None`: this node has no map.
 fn decide(core: &ControlContext, other: &Side, from: Sender<'_>) -> Option<Meeting> {
-    let role = if core.shared.is_admitted() { Role::Member } else { Role::Starting };
-    let mut meeting = meet(&own_side(core)?, other, role);
+    let mut meeting =
+        meet(&own_side(core)?, other, role(core), mutual_lists::with(core, from.node));
     let is_unproven = meeting.action == MeetingAction::Adopt && may_be_copy(core, other, from.addr);
     if is_unproven {
         meeting.action = MeetingAction::Ignore;
@@ -358,12 +381,32 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             let context = Arc::clone(&core);
             core.shared.spawn(async move {
                 if let Ok(other) = call.await {
-                    receive(&context, addr, &other);
+                    receive_response(&context, addr, &other).await;
                 }
             });
         }
+        if let Some(map) = core.shared.cluster_map.newest().filter(|map| {
+            map.versions.allows(Feature::JoinLists)
+                && map.controller.replica_on(core.shared.node).is_some()
+                && map.history.ancestors.iter().any(|it| !it.given_up.is_empty())
+        }) {
+            core.shared.spawn(search_join_list(Arc::clone(&core), map));
+        }
         core.shared.tick(INTERVAL).await;
     }
+}
+
+/// Finds the nodes with mutual lists that are no members. Gossip misses those with a new address or another cluster id.
+async fn search_join_list(core: Arc<ControlContext>, map: Arc<ClusterMap>) {
+    let core = &*core;
+    let mut others = core.join_list.fresh(&core.shared.net).await;
+    others.retain(|&addr| map.members.values().all(|it| it.endpoints.peer != addr));
+    let compare = |addr| async move {
+        if mutual_lists::compare(core, addr).await {
+            core.forks.record_foreign(addr);
+        }
+    };
+    join_all(sample(core, others).into_iter().map(compare)).await;
 }
 
 fn addresses_to_meet(core: &ControlContext) -> Vec<SocketAddr> {
@@ -385,6 +428,11 @@ fn addresses_to_meet(core: &ControlContext) -> Vec<SocketAddr> {
             all.insert(given_up.peer);
         }
     }
+    sample(core, all)
+}
+
+/// The addresses of other nodes for one interval.
+fn sample(core: &ControlContext, mut all: BTreeSet<SocketAddr>) -> Vec<SocketAddr> {
     all.remove(&core.shared.endpoints.peer);
     let mut all = Vec::from_iter(all);
     while all.len() > EXCHANGES_COUNT_MAX {

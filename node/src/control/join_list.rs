@@ -5,11 +5,18 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{BoxFuture, FutureExt, join_all};
 use parking_lot::Mutex;
 use scatterhoard_cluster::Network;
 use tokio::time::{Instant, timeout_at};
+
+/// Time for which the result of a lookup is [fresh](JoinList::fresh), and for which that waits for one.
+const FRESH_FOR: Duration = Duration::from_millis(500);
+
+/// The result of a lookup is dropped if nobody has waited for it in this time. Its addresses may have other nodes by now.
+const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 
 type Lookup = BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 
@@ -17,12 +24,16 @@ type Lookup = BoxFuture<'static, io::Result<Vec<SocketAddr>>>;
 pub(crate) struct JoinList {
     entries: tokio::sync::Mutex<Vec<Entry>>,
     latest: Mutex<Addresses>,
+    /// The end of the last lookup for [`Self::fresh`].
+    refreshed_at: tokio::sync::Mutex<Option<Instant>>,
 }
 
 struct Entry {
     name: String,
     /// The running lookup. It is not repeated while the resolver hangs, because each lookup uses a thread.
     lookup: Option<Lookup>,
+    /// The deadline of the last wait for it.
+    awaited_until: Option<Instant>,
 }
 
 /// Result of looking up all entries.
@@ -36,9 +47,9 @@ pub(crate) struct Addresses {
 
 impl JoinList {
     pub(crate) fn new(names: &[String]) -> Self {
-        let entry = |name: &String| Entry { name: name.clone(), lookup: None };
+        let entry = |name: &String| Entry { name: name.clone(), lookup: None, awaited_until: None };
         let entries = tokio::sync::Mutex::new(names.iter().map(entry).collect());
-        Self { entries, latest: Mutex::default() }
+        Self { entries, latest: Mutex::default(), refreshed_at: None.into() }
     }
 
     /// Resolves all entries concurrently. Entries that miss the deadline count as unresolved.
@@ -56,6 +67,16 @@ impl JoinList {
         addresses
     }
 
+    /// The present addresses. Concurrent callers share one lookup.
+    pub(crate) async fn fresh(&self, net: &Arc<dyn Network>) -> BTreeSet<SocketAddr> {
+        let mut refreshed_at = self.refreshed_at.lock().await;
+        if refreshed_at.is_none_or(|at| at.elapsed() >= FRESH_FOR) {
+            self.resolve(net, Instant::now() + FRESH_FOR).await;
+            *refreshed_at = Some(Instant::now());
+        }
+        self.latest()
+    }
+
     /// Addresses from the latest lookup.
     pub(crate) fn latest(&self) -> BTreeSet<SocketAddr> {
         self.latest.lock().resolved.clone()
@@ -64,6 +85,9 @@ impl JoinList {
 
 impl Entry {
     async fn resolve(&mut self, net: &Arc<dyn Network>, by: Instant) -> Option<Vec<SocketAddr>> {
+        if self.awaited_until.replace(by).is_some_and(|at| at.elapsed() >= ABANDONED_AFTER) {
+            self.lookup.take_if(|it| it.now_or_never().is_some());
+        }
         let lookup = self.lookup.get_or_insert_with(|| {
             let (net, name) = (Arc::clone(net), self.name.clone());
             async move { net.resolve(&name).await }.boxed()

@@ -269,6 +269,8 @@ pub(crate) enum MetadataAction {
     SetLostMajority(LostMajority),
     /// Sent only if the cluster version has these settings.
     ChangeDatabases(DatabaseChange),
+    /// Sent only if the cluster map has sources.
+    ForgetSources,
 }
 
 /// Answer to a [`MetadataRequest`].

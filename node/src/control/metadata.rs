@@ -168,6 +168,7 @@ async fn execute(core: &Arc<ControlContext>, action: MetadataAction) -> Result<(
         MetadataAction::SetUsers { replaces, encoded } => MapChange::SetUsers { replaces, encoded },
         MetadataAction::SetLostMajority(value) => MapChange::SetLostMajority { value },
         MetadataAction::ChangeDatabases(change) => MapChange::ChangeDatabases(change),
+        MetadataAction::ForgetSources => MapChange::ForgetSources,
         MetadataAction::SetPersistence(mode) => MapChange::SetPersistence { mode },
         MetadataAction::SetMaster { replaces, node } => {
             let map = core.shared.cluster_map.newest().ok_or(MetadataError::NotDone)?;

@@ -15,6 +15,7 @@ use super::controller_client::LeaveMode;
 use super::forks::Ancestry;
 use super::messages::*;
 use super::metadata::MetadataError;
+use super::mutual_lists::{ListedRequest, ListedResponse};
 use super::recovery::answer::{Answer, AnswerWithFinals, FinalsRequest, FolderRequest};
 use super::recovery::ballot::{NotedPromiseRequest, SavedPromiseRequest};
 use super::recovery::positions::PositionsResponse;
@@ -148,6 +149,7 @@ fn control_messages_are_those_of_earlier_releases() {
     check_folders(&mut transcript, &mut variants);
     check_recoveries(&mut Transcript::open("0.1.3/control.txt"), &mut variants);
     check_ancestry(&mut Transcript::open("0.1.4/control.txt"), &mut variants);
+    check_copies(&mut Transcript::open("0.1.5/control.txt"), &mut variants);
     // Messages contain maps, whose variants are in this recording.
     for block in Transcript::open("0.1.1/map.txt").blocks().filter(|it| it.get("map").is_some()) {
         let map = ClusterMap::decode(&block.bytes("map")).unwrap();
@@ -270,4 +272,13 @@ fn check_ancestry(transcript: &mut Transcript, variants: &mut Variants) {
         "side": side, "stopped": [4], "binding": [4, from],
     });
     transcript.check_serde::<Ancestry>("ancestry", variants, json!([ancestry]));
+}
+
+fn check_copies(transcript: &mut Transcript, variants: &mut Variants) {
+    let requests = json!([{"V4": {"ip": 1, "port": 9}}]);
+    transcript.check_serde::<ListedRequest>("listed", variants, requests);
+    transcript.check_serde::<ListedResponse>("listed, too", variants, json!([6, null]));
+    let requests =
+        json!([{"known_epoch": {"generation": 1, "index": 300}, "action": "ForgetSources"}]);
+    transcript.check_serde::<MetadataRequest>("forget the sources", variants, requests);
 }

@@ -11,6 +11,7 @@ pub(crate) mod collect;
 pub(crate) mod controller;
 pub(crate) mod ended;
 mod explain;
+pub(crate) mod join_note;
 pub(crate) mod new_address;
 pub(crate) mod positions;
 mod relocation;
@@ -26,7 +27,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_ring::{
     ClusterMap, Decision, Epoch, Feature, Generation, GroupId, LeaderReport, MapChange,
-    MemberState, NodeId, PartitionId, PersistenceMode, RemovedMember, ReplicaInfo,
+    MemberState, NodeId, PartitionId, PersistenceMode, RemovedMember, ReplicaInfo, source_of,
 };
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -36,6 +37,7 @@ use self::collect::{CollectError, Collection};
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
 use crate::control::health;
+use crate::control::messages::MetadataAction;
 use crate::control::metadata;
 
 /// Interval between checks for lost groups.
@@ -165,6 +167,11 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         if core.shared.cluster_map.may_be_revoked(&map) {
             core.shared.tasks.spawn(check_promises(Arc::clone(&core), map.epoch.generation));
         }
+        if !map.sources.is_empty()
+            && core.shared.storage.as_ref().is_some_and(|it| it.accepts_damage())
+        {
+            core.shared.spawn(forget_sources(Arc::clone(&core)));
+        }
         if !map.members.contains_key(&core.shared.node) {
             continue;
         }
@@ -200,6 +207,12 @@ async fn check_promises(core: Arc<ControlContext>, generation: Generation) {
         map.is_some_and(|map| map.epoch.generation == generation)
     };
     core.shared.cluster_map.forget_promises_if(has_quorum).await;
+}
+
+/// A survivor may find damage only when it loads a file, after the map has recorded that as a source.
+async fn forget_sources(core: Arc<ControlContext>) {
+    let by = Instant::now() + CHECK_INTERVAL;
+    let _retried = metadata::request(&core, &MetadataAction::ForgetSources, by).await;
 }
 
 /// Pause between two collections. It grows with the number of members, because all survivors of a controller
@@ -383,9 +396,14 @@ async fn recover_partition(
     };
     *core.recovery.returning.lock() = map.members.keys().copied().filter(has_successor).collect();
     let may_hold = map.versions.allows(Feature::RecoveryRecords) && map.members.len() > 1;
-    let change = match may_hold || placement.is_some() {
-        true => MapChange::RecoverAndHold { partition, generation, survivor: node, placement },
-        false => MapChange::RecoverPartition { partition, generation, survivor: node },
+    let change = match source_of(map, partition, &collection.evidence, node) {
+        Some(source) => {
+            MapChange::RecoverFromSource { source, generation, survivor: node, placement }
+        }
+        None if may_hold || placement.is_some() => {
+            MapChange::RecoverAndHold { partition, generation, survivor: node, placement }
+        }
+        None => MapChange::RecoverPartition { partition, generation, survivor: node },
     };
     propose(core, &change).await;
 }

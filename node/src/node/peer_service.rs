@@ -19,6 +19,7 @@ use crate::control::messages::{
     ClockRequest, FetchMapRequest, NodeEndedRequest, RecoverControllerRequest, ReplicaInfoRequest,
 };
 use crate::control::metadata;
+use crate::control::mutual_lists;
 use crate::control::recovery::answer::{self, FinalsRequest, FolderRequest};
 use crate::control::recovery::positions::{PositionsRequest, PositionsResponse};
 use crate::control::recovery::{ballot, ended, retire, without_map};
@@ -105,6 +106,9 @@ impl PeerService {
                 reply.respond(maintenance::handle_push(&core.control, caller, map));
             }),
             RequestKind::Ancestry => request.answer(|it| forks::handle_request(&core.control, &it)),
+            RequestKind::Listed => request.answer_later(tasks, move |it| async move {
+                mutual_lists::handle_request(&core.control, from, it).await
+            }),
             RequestKind::FetchMap => {
                 request.handle(|FetchMapRequest, reply| match core.shared.cluster_map.newest() {
                     Some(map) => reply.send(&map),

@@ -115,9 +115,25 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
         while core.shared.storage.is_some() {
             core.shared.tick(CHECK_INTERVAL).await;
             delete_obsolete(&core).await;
+            judge_sets(&core).await;
         }
     };
     core.shared.shutdown.run_until_cancelled(serving).await;
+}
+
+/// Keeps or deletes the files that were set aside, once each remaining file is of a group that serves.
+async fn judge_sets(core: &PartitionContext) {
+    let Some((storage, map)) = core.shared.storage.as_ref().zip(core.shared.cluster_map.newest())
+    else {
+        return;
+    };
+    let is_old = |DataFile { header, .. }: &DataFile| {
+        map.placement(header.group).and_then(|it| it.node_of(header.replica)).is_none()
+            || !core.replicas.get(header.replica).is_some_and(|it| it.group.has_leader())
+    };
+    if !core.shared.cluster_map.may_be_revoked(&map) {
+        let _retried = storage.folder.judge_sets(is_old).await;
+    }
 }
 
 /// Searches a proof for each file without a running replica. Returns true if no file remains.

@@ -101,6 +101,8 @@ request_kinds! {
     Operator = 0x3f,
     /// Exchanges the histories of two nodes.
     Ancestry = 0x47,
+    /// Asks whether two nodes have each other in `--join`.
+    Listed = 0x3b,
     /// Requests the Sentinel port of a node.
     Sentinel = 0x45,
     /// A step of `MOVE`.
@@ -136,6 +138,7 @@ impl RequestKind {
             | Self::PushMap
             | Self::FetchMap
             | Self::Ancestry
+            | Self::Listed
             | Self::Clock
             | Self::Gossip
             | Self::ReplicaInfo

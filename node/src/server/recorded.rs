@@ -31,6 +31,7 @@ fn every_kind_of_request_is_in_recorded_traffic() {
         "0.1.2/request-kinds.txt",
         "0.1.3/request-kinds.txt",
         "0.1.4/request-kinds.txt",
+        "0.1.5/request-kinds.txt",
     ];
     for mut listed in lists.map(Transcript::open) {
         recorded.extend(listed.blocks().flat_map(|block| block.bytes("number")));

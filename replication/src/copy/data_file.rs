@@ -32,6 +32,29 @@ pub struct DataFile {
     pub(super) is_final: AtomicBool,
 }
 
+impl FileHeader {
+    /// The file with this header as a copy that is not final.
+    pub(super) fn describe(
+        &self,
+        number: u64,
+        summary: FileSummary,
+        damage: Option<&FileError>,
+    ) -> CopyInfo {
+        let Self { group, generation, replica, node, slots, .. } = *self;
+        let replica = ReplicaInfo {
+            group,
+            generation,
+            replica,
+            votes: false,
+            position: summary.position,
+            configurations: vec![summary.configuration],
+            is_partial: !summary.is_complete,
+        };
+        let damage = damage.map(ToString::to_string);
+        CopyInfo { replica, slots, node, file: Some(number), damage, is_final: false }
+    }
+}
+
 impl DataFile {
     /// The synced length.
     pub fn bytes(&self) -> u64 {
@@ -45,30 +68,12 @@ impl DataFile {
 
     /// The description for a recovery.
     pub fn info(&self) -> CopyInfo {
-        let FileHeader { group, generation, replica, node, slots, .. } = self.header;
-        let FileSummary { position, configuration, is_complete, .. } = self.summary.lock().clone();
-        let (configurations, is_partial) = (vec![configuration], !is_complete);
-        let mut replica = ReplicaInfo {
-            group,
-            generation,
-            replica,
-            votes: false,
-            position,
-            configurations,
-            is_partial,
-        };
-        let mut damage = self.damage.as_ref().map(ToString::to_string);
-        if damage.is_none() && self.is_gone() {
-            (replica.position, damage) = (None, Some(format!("{}: deleted", self.name)));
+        let mut info =
+            self.header.describe(self.number, self.summary.lock().clone(), self.damage.as_ref());
+        if info.damage.is_none() && self.is_gone() {
+            (info.replica.position, info.damage) = (None, Some(format!("{}: deleted", self.name)));
         }
-        CopyInfo {
-            replica,
-            slots,
-            node,
-            file: Some(self.number),
-            damage,
-            is_final: self.is_final(),
-        }
+        CopyInfo { is_final: self.is_final(), ..info }
     }
 
     /// Returns true if it is intact, and stays until a better file has replaced it.

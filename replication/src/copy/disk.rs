@@ -48,6 +48,14 @@ pub trait Disk: Send + Sync + 'static {
     fn sets(&self) -> io::Result<Vec<String>> {
         Ok(Vec::new())
     }
+    /// A set as a folder, for reading.
+    fn open_set(&self, _set: &str) -> io::Result<Box<dyn Disk>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+    /// Renames a set durably.
+    fn rename_set(&self, _from: &str, _to: &str) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Removes a set.
     fn remove_set(&self, _set: &str) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
@@ -204,6 +212,16 @@ impl Disk for SystemDisk {
 
     fn sets(&self) -> io::Result<Vec<String>> {
         unless_missing(Self::new(self.path(SET_ASIDE)).list())
+    }
+
+    fn open_set(&self, set: &str) -> io::Result<Box<dyn Disk>> {
+        Ok(Box::new(Self::new(self.path(SET_ASIDE).join(set))))
+    }
+
+    fn rename_set(&self, from: &str, to: &str) -> io::Result<()> {
+        self.check_identity()?;
+        let parent = Self::new(self.path(SET_ASIDE));
+        parent.rename(from, to).and_then(|()| parent.sync_folder())
     }
 
     fn remove_set(&self, set: &str) -> io::Result<()> {

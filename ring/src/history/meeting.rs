@@ -35,6 +35,17 @@ pub enum Role {
     Starting,
 }
 
+/// The `--join` lists of the two nodes. A move suggests a copy, unless they are mutual.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lists {
+    /// The cluster version does not compare them.
+    Unknown,
+    /// At most one has the other node. That proves nothing: a copy may have the address of a retired seed.
+    Separate,
+    /// Each has the other node, according to a fresh lookup.
+    Mutual,
+}
+
 /// The side that an operator has given up, since the last common generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GivenUp {
@@ -88,7 +99,7 @@ enum Relation {
     /// A descendant from copies of the folders, or one that was created beside a quorum.
     Rival,
     Fork,
-    /// It has continued a common generation at its old address, with a new cluster id. So its map never reaches this node.
+    /// It has continued a common generation with a new cluster id, and no side seems to be a copy. So its map never reaches this node.
     Renamed,
     OtherCluster,
 }
@@ -116,7 +127,7 @@ const fn action(relation: Relation, given_up: GivenUp, role: Role) -> MeetingAct
 
 /// Decides about the map of another node.
 #[must_use]
-pub fn meet(own: &Side, other: &Side, role: Role) -> Meeting {
+pub fn meet(own: &Side, other: &Side, role: Role, lists: Lists) -> Meeting {
     let mut only_own = own.ancestors_beyond(other);
     let only_other = other.ancestors_beyond(own);
     // A recovery that was interrupted before its first change has no writes.
@@ -129,9 +140,20 @@ pub fn meet(own: &Side, other: &Side, role: Role) -> Meeting {
     if is_interrupted {
         only_own = &[];
     }
-    let relation = relation((own, only_own), (other, only_other));
-    let is_related = own.cluster == other.cluster || only_own.len() < own.ancestors.len();
-    let given_up = match (gives_up(only_other, own), gives_up(only_own, other)) {
+    let suggests_copy = match lists {
+        Lists::Unknown => other.has_moved_in(only_other),
+        Lists::Separate => other.has_moved_in(only_other) || own.has_moved_in(only_own),
+        Lists::Mutual => false,
+    };
+    let relation = relation((own, only_own), (other, only_other), suggests_copy);
+    // A start still heeds `--ended`. Otherwise nodes that were given up would begin a second history at new addresses.
+    let is_independent = suggests_copy && (lists, role) == (Lists::Separate, Role::Member);
+    let is_related =
+        own.cluster == other.cluster || only_own.len() < own.ancestors.len() && !is_independent;
+    let is_mutual = lists == Lists::Mutual;
+    // A node that has only joined a copy still has the list of the original, and must not stop that.
+    let is_given_up = gives_up(only_other, own, |it| is_mutual && other.took_part_in(it));
+    let given_up = match (is_given_up, gives_up(only_own, other, |_| is_mutual)) {
         _ if !is_related => GivenUp::Neither,
         (true, _) if only_own.iter().all(|it| it.given_up.is_empty()) => GivenUp::This,
         (true, _) => GivenUp::Both,
@@ -147,13 +169,13 @@ pub fn meet(own: &Side, other: &Side, role: Role) -> Meeting {
 fn relation(
     (own, only_own): (&Side, &[Ancestor]),
     (other, only_other): (&Side, &[Ancestor]),
+    suggests_copy: bool,
 ) -> Relation {
     let is_ancestor = own.is_ancestor(only_own, other);
     let is_newer = own.epoch < other.epoch;
     if own.cluster != other.cluster {
         let is_continued = only_own.len() < own.ancestors.len() && !only_other.is_empty();
-        let has_moved = other.has_moved || only_other.iter().any(|it| !it.moved.is_empty());
-        if is_continued && !has_moved { Relation::Renamed } else { Relation::OtherCluster }
+        if is_continued && !suggests_copy { Relation::Renamed } else { Relation::OtherCluster }
     } else if is_ancestor && own.rejects(only_other) {
         Relation::Rival
     } else if !is_newer && other.is_ancestor(only_other, own) && !other.rejects(only_own) {
@@ -169,10 +191,11 @@ fn relation(
     }
 }
 
-/// Nothing counts from a start at a new address on. Otherwise `--ended` at a copy would stop the original.
-fn gives_up(ancestors: &[Ancestor], side: &Side) -> bool {
+/// From a start at a new address on, only trusted generations count. Otherwise `--ended` at a copy would stop the original.
+fn gives_up(ancestors: &[Ancestor], side: &Side, is_trusted: impl Fn(&Ancestor) -> bool) -> bool {
     let at_old_addresses = ancestors.iter().take_while(|it| it.moved.is_empty());
-    at_old_addresses.flat_map(|it| it.given_up.keys()).any(|it| side.processes.contains(it))
+    let counted = at_old_addresses.chain(ancestors.iter().filter(|it| is_trusted(it)));
+    counted.flat_map(|it| it.given_up.keys()).any(|it| side.processes.contains(it))
 }
 
 impl Side {
@@ -187,6 +210,16 @@ impl Side {
     fn ancestors_beyond(&self, other: &Self) -> &[Ancestor] {
         let is_common = |own: &Ancestor| other.ancestors.iter().any(|it| it.id == own.id);
         &self.ancestors[self.ancestors.iter().rposition(is_common).map_or(0, |at| at + 1)..]
+    }
+
+    /// Returns true if this node, or one of these generations, has started at a new address.
+    fn has_moved_in(&self, generations: &[Ancestor]) -> bool {
+        self.has_moved || generations.iter().any(|it| !it.moved.is_empty())
+    }
+
+    /// Returns true if the folder of this node is known to have taken part in the creation of a generation.
+    fn took_part_in(&self, generation: &Ancestor) -> bool {
+        generation.moved.values().chain([&generation.id.1]).any(|it| self.processes.contains(it))
     }
 
     /// A map of an earlier cluster version must precede the first entry of the other.

@@ -13,7 +13,7 @@ pub enum Place {
     New,
     /// It is new, and its cluster answers at an old one. So the folder may be a copy.
     BesideCluster,
-    /// The same, but nothing has taken the place of its last process, and it has no `--join` that could say otherwise.
+    /// The same, but nothing has taken the place of its last process, and its `--join` is absent or unchanged.
     Missed,
 }
 

@@ -37,7 +37,8 @@ fn side(map: &ClusterMap, number: u64) -> Side {
 
 /// The actions of a member, and of a starting node.
 fn actions(own: &Side, other: &ClusterMap) -> [MeetingAction; 2] {
-    [Role::Member, Role::Starting].map(|role| meet(own, &side(other, 1), role).action)
+    [Role::Member, Role::Starting]
+        .map(|role| meet(own, &side(other, 1), role, Lists::Separate).action)
 }
 
 #[test]
@@ -85,6 +86,43 @@ fn each_pair_of_maps_has_its_action() {
 }
 
 #[test]
+fn a_move_suggests_a_copy_unless_the_lists_are_mutual() {
+    let moved = |mut map: ClusterMap| {
+        map.history.ancestors[1].moved.insert(node(8), node(9));
+        map
+    };
+    let renamed = |mut map: ClusterMap| {
+        map.cluster = ClusterId::new(8);
+        map
+    };
+    let by = |creator, given_up| recovered(&first(), creator, given_up);
+    let pair = || moved(by(2, &[]));
+    let survivor = || moved(by(1, &[2, 3]));
+    for (case, own, other, expected) in [
+        ("given up", pair(), survivor(), [Ignore, Ignore, Exit]),
+        ("given up at old addresses", pair(), by(1, &[2]), [Exit; 3]),
+        ("the other node has only joined", pair(), moved(by(3, &[2])), [Ignore; 3]),
+        ("both", moved(by(2, &[1])), survivor(), [Ignore; 3]),
+        ("neither", pair(), moved(by(1, &[])), [Ignore; 3]),
+        ("the original", renamed(pair()), by(1, &[]), [Ignore, Keep, Ignore]),
+        ("the original has given it up", renamed(pair()), by(1, &[2]), [Ignore, Keep, Ignore]),
+        ("a copy", by(2, &[]), renamed(survivor()), [Keep, Keep, Ignore]),
+        ("no move", by(2, &[]), renamed(by(1, &[])), [Ignore; 3]),
+        ("a folder that will follow", renamed(pair()), first(), [Keep; 3]),
+    ] {
+        let action = |lists| meet(&side(&own, 2), &side(&other, 1), Role::Member, lists).action;
+        assert_eq!(
+            [Lists::Unknown, Lists::Separate, Lists::Mutual].map(action),
+            expected,
+            "{case}"
+        );
+    }
+    let starting = Side { has_moved: true, ..side(&first(), 2) };
+    let meeting = meet(&starting, &side(&renamed(by(1, &[2])), 1), Role::Starting, Lists::Separate);
+    assert_eq!(meeting.given_up, GivenUp::This);
+}
+
+#[test]
 fn a_promise_or_a_quorum_decides_about_a_descendant() {
     let id = BTreeSet::from([(Generation::new(2), node(1))]);
     let accepting = Side { accepted: id.clone(), ..side(&first(), 2) };
@@ -94,7 +132,7 @@ fn a_promise_or_a_quorum_decides_about_a_descendant() {
     assert_eq!(actions(&accepting, &recovered(&first(), 3, &[])), [AskController, Adopt]);
     assert_eq!(actions(&rejecting, &next), [Ignore; 2]);
     assert_eq!(actions(&rejecting, &recovered(&first(), 1, &[2])), [Exit, Adopt]);
-    assert_eq!(meet(&side(&next, 1), &rejecting, Role::Member).action, Ignore);
+    assert_eq!(meet(&side(&next, 1), &rejecting, Role::Member, Lists::Separate).action, Ignore);
 }
 
 #[test]

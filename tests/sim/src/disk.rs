@@ -344,6 +344,17 @@ impl Disk for SimDisk {
         Ok(self.0.lock().sets.keys().cloned().collect())
     }
 
+    fn open_set(&self, set: &str) -> io::Result<Box<dyn Disk>> {
+        Ok(Box::new(self.0.lock().sets.get(set).ok_or(ErrorKind::NotFound)?.clone()))
+    }
+
+    fn rename_set(&self, from: &str, to: &str) -> io::Result<()> {
+        let mut state = self.begin_change()?;
+        let set = state.sets.remove(from).ok_or(ErrorKind::NotFound)?;
+        state.sets.insert(to.to_owned(), set);
+        Ok(())
+    }
+
     fn remove_set(&self, set: &str) -> io::Result<()> {
         self.begin_change().map(|mut state| drop(state.sets.remove(set)))
     }

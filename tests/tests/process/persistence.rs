@@ -306,7 +306,7 @@ fn the_keys_of_the_only_newer_folder_can_be_read_from_its_set() {
     assert_eq!(stored.open(0, 0).number("EXISTS key"), 0);
 
     let warns = |it: &Stored| it.cluster.status(0).to_string().contains("has set aside");
-    assert!(warns(&stored));
+    wait_until("the set is kept", TIMEOUT, || warns(&stored));
     let sets = stored.folder(0).join("set-aside");
     copy_folder(&files(&sets)[0], &stored.folder(3));
     fs::remove_dir_all(sets).unwrap();

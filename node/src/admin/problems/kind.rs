@@ -25,6 +25,8 @@ pub(super) enum Kind {
     HeldWrites,
     RejectedWrites,
     MemoryFull,
+    /// Another history accepts writes, too. It affects no readiness: a stray copy would take the original from its clients.
+    Fork,
     BrokenLink,
     UnsyncedClock,
     FailedMember,
@@ -100,7 +102,7 @@ impl Kind {
             Self::FailedDump                      => (Served,  &[],              Some("redis-cli -p PORT save")),
             Self::NodeWarning | Self::SwappedPorts | Self::BlockedUdp | Self::TimeAhead
             | Self::MemberLeaving | Self::MissingReplicas | Self::Slow
-            | Self::PartitionIds                  => (Served,  &[],              None),
+            | Self::PartitionIds | Self::Fork     => (Served,  &[],              None),
         }
     }
 
@@ -116,7 +118,11 @@ impl Kind {
         let (requests, scopes, command) = self.row();
         Problem {
             kind: json!(self).as_str().expect("a unit variant is a string").to_owned(),
-            level: if requests == Requests::Fail { Level::Critical } else { Level::Warning },
+            level: if requests == Requests::Fail || self == Self::Fork {
+                Level::Critical
+            } else {
+                Level::Warning
+            },
             text,
             command: command.map(str::to_owned),
             affects_ready: scopes.contains(&Scope::Cluster),

@@ -31,6 +31,7 @@ fn check_warnings(core: &AdminContext, problems: &mut Problems) {
         let text = format!("the last save of {name} has not written the files of Redis: {reason}");
         problems.add(Kind::FailedDump, text);
     }
+    problems.extend(Kind::Fork, core.control.forks.warnings());
     problems.extend(Kind::NodeWarning, core.control.warnings());
     problems.extend(Kind::Queue, risks::queue_problems(core));
 }

@@ -21,7 +21,7 @@ pub(super) struct Findings {
     descendant: Option<Conflict>,
     /// The text about a member of another history in `--join`.
     other: Option<String>,
-    original: Option<SocketAddr>,
+    original: Option<String>,
 }
 
 fn company(core: &ControlContext, collection: &Collection) -> Company {
@@ -109,9 +109,9 @@ impl Findings {
                 true => format!("{name} has continued the cluster at a new address. Add it to --join, or stop it if it is a copy"),
                 false => format!("{name} has given this node up, and cannot be reached from here"),
             }),
-            StartAction::AwaitOriginal => self.original.map(|addr| {
+            StartAction::AwaitOriginal => self.original.map(|node| {
                 format!(
-                    "its data folder is at a new address, and its cluster answers at {addr}. If this node has moved, add that \
+                    "its data folder is at a new address, and its cluster answers at {node}. If this node has moved, add that \
                      address to --join. Copies start only after a clean stop of all nodes, or with another --secret-file"
                 )
             }),

@@ -199,7 +199,10 @@ pub(crate) async fn query(
         }
         result => result?,
     };
-    let action = answer.ancestry.as_ref().map(|it| forks::receive(core, addr, it));
+    let action = match &answer.ancestry {
+        Some(ancestry) => Some(forks::receive_response(core, addr, ancestry).await),
+        None => None,
+    };
     answer.is_fork =
         action == Some(MeetingAction::Ignore) || core.forks.is_fork(addr, answer.info.node);
     Ok(answer)

@@ -145,10 +145,17 @@ fn without_unpromising(
 
 /// Adds to the first map of a generation which nodes were given up for it, and which folders have moved.
 fn record_origin(core: &ControlContext, collection: &Collection, first: &mut ClusterMap) {
-    let Some(Ancestor { given_up, moved, .. }) = first.history.ancestors.last_mut() else { return };
+    let Some(Ancestor { given_up, .. }) = first.history.ancestors.last_mut() else { return };
     let map = &collection.cluster_map;
     let nodes = &collection.evidence.given_up - &core.recovery.left.lock();
     given_up.extend(nodes.into_iter().filter_map(|node| Some((node, record_of(map, node)?))));
+    record_moves(core, collection, first);
+}
+
+/// Adds to the first map of a generation which folders have moved.
+pub(crate) fn record_moves(core: &ControlContext, collection: &Collection, first: &mut ClusterMap) {
+    let Some(Ancestor { moved, .. }) = first.history.ancestors.last_mut() else { return };
+    let map = &collection.cluster_map;
     if core.address.is_new(&core.shared) {
         let elsewhere = collection.answers.of(map.cluster).filter(|it| !is_recorded(map, it.0));
         let successions = elsewhere.flat_map(|(_, it)| {

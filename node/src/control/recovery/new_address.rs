@@ -1,7 +1,8 @@
 //! The start from a folder at an address that its map lacks. The folder may be a copy, and the original cluster running.
 //!
 //! So the node must reach its cluster through `--join` or a caller. Until then, it only fetches the maps at the old addresses, which
-//! tells the nodes there nothing, and adopts none of them.
+//! tells the nodes there nothing, and adopts none of them. It returns through these addresses only if its cluster misses it, and its
+//! `--join` is absent or [unchanged](join_note).
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 
 use super::answer::TIMEOUT;
 use super::collect::Collection;
-use super::{listed, record_of};
+use super::{join_note, listed, node_name, record_of};
 use crate::control::context::ControlContext;
 use crate::control::messages::FetchMapRequest;
 use crate::peer::request::Request as _;
@@ -72,8 +73,8 @@ pub(crate) fn may_be_copy(core: &ControlContext, other: &Side, sender: SocketAdd
 /// The findings at the old addresses.
 pub(crate) struct Probe {
     pub(crate) place: Place,
-    /// An address at which the cluster answers.
-    pub(crate) original: Option<SocketAddr>,
+    /// The name and the address of a node at which the cluster answers.
+    pub(crate) original: Option<String>,
     /// The address at which an earlier process of this folder still runs.
     pub(crate) former_at: Option<SocketAddr>,
 }
@@ -106,14 +107,18 @@ pub(crate) async fn probe(
     let is_missed = |&(node, old): &(NodeId, SocketAddr)| {
         maps.iter().all(|(addr, map)| *addr != old && misses(map, own, node))
     };
+    // A silent list is not absent: the first of several copies has one.
     let has_list = !list.unresolved.is_empty()
         || list.resolved.iter().any(|&it| it != core.shared.endpoints.peer);
+    let may_return = !has_list || join_note::is_unchanged(core, list).await;
     let place = match maps.is_empty() {
         true => Place::New,
-        false if !has_list && !last.is_empty() && last.iter().all(is_missed) => Place::Missed,
+        false if may_return && !last.is_empty() && last.iter().all(is_missed) => Place::Missed,
         false => Place::BesideCluster,
     };
-    let original = maps.first().map(|it| it.0);
+    let original = maps.first().map(|(addr, map)| {
+        listed(map).find(|it| it.1 == *addr).map_or(addr.to_string(), |it| node_name(map, it.0))
+    });
     Probe { place, original, former_at: running.into_iter().flatten().next().map(|it| it.0) }
 }
 

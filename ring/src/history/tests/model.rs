@@ -3,6 +3,7 @@
 //!
 //! [`meet`] and [`start`] are the real ones, and are judged by the true tree of generations. Each meeting has one direction, and any
 //! machines may be cut off. A recovery is one step: by a majority of the folders, or by fewer with `--ended`.
+//! The three machines have mutual lists, and keep their addresses or get new ones for each recovery.
 
 use std::collections::HashSet;
 
@@ -17,6 +18,9 @@ enum Mistake {
     ControllerIsNotAsked,
     EndedIsNotRecorded,
     MoveIsNotRecorded,
+    ListsAreNotCompared,
+    OneListSuffices,
+    JoiningCountsAsTakingPart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -49,6 +53,7 @@ struct State {
     generations: Vec<Created>,
     machines: [Machine; 4],
     outages_count: u8,
+    are_pods: bool,
 }
 
 fn in_set(bits: u8) -> impl Iterator<Item = usize> {
@@ -56,6 +61,10 @@ fn in_set(bits: u8) -> impl Iterator<Item = usize> {
 }
 
 impl Created {
+    fn has(self, at: usize) -> bool {
+        self.machines_bits >> at & 1 == 1
+    }
+
     fn is_copy(self) -> bool {
         self.machines_bits == 1 << COPY
     }
@@ -100,17 +109,22 @@ impl State {
             let given_up = (0..COPY)
                 .filter(|&at| created.gives_up(at) && mistake != Some(Mistake::EndedIsNotRecorded));
             let has_moved = created.is_copy() && mistake != Some(Mistake::MoveIsNotRecorded);
+            let pod = (self.are_pods && it > 0).then(|| (node(8), node(9)));
             Ancestor {
                 id: (Generation::new(number), node(100 + it as u64)),
                 from: epoch(number - 1, 1),
                 given_up: given_up.map(|at| record(at as u64 + 1)).collect(),
-                moved: has_moved.then(|| (node(1), node(4))).into_iter().collect(),
+                moved: has_moved.then(|| (node(1), node(4))).or(pod).into_iter().collect(),
             }
         });
+        let took_part = |it: &usize| {
+            self.generations[*it].has(at) || mistake == Some(Mistake::JoiningCountsAsTakingPart)
+        };
+        let creators = self.line(at).into_iter().filter(took_part).map(|it| 100 + it);
         Side {
             epoch: epoch(self.line(at).len() as u32, u64::from(!self.machines[at].is_unchanged)),
             ancestors: ancestors.filter(|_| mistake != Some(Mistake::OnlyEpochsCount)).collect(),
-            processes: [at, at % COPY].map(|it| node(it as u64 + 1)).into(),
+            processes: creators.chain([at + 1, at % COPY + 1]).map(|it| node(it as u64)).collect(),
             has_moved: at == COPY,
             ..Side::default()
         }
@@ -121,7 +135,12 @@ impl State {
         let Machine { generation, is_starting, .. } = self.machines[at];
         let role = if is_starting { Role::Starting } else { Role::Member };
         let [mut own, other] = [at, from].map(|it| self.side(it, mistake));
-        let first = meet(&own, &other, role);
+        let lists = match (mistake, from) {
+            (Some(Mistake::OneListSuffices), _) => Lists::Mutual,
+            (Some(Mistake::ListsAreNotCompared), _) | (_, COPY) => Lists::Separate,
+            _ => Lists::Mutual,
+        };
+        let first = meet(&own, &other, role, lists);
         if first.action != AskController {
             return first;
         }
@@ -129,13 +148,15 @@ impl State {
             true => own.rejected.extend(first.next),
             false => own.accepted.extend(first.next),
         }
-        meet(&own, &other, role)
+        meet(&own, &other, role, lists)
     }
 
     fn judge(&self, at: usize, from: usize, meeting: Meeting) -> Option<Violation> {
         let Machine { generation, is_starting, is_unchanged } = self.machines[at];
         let [own, other] = [self.beyond(at, from), self.beyond(from, at)];
-        let is_given_up = other.iter().take_while(|it| !it.is_copy()).any(|it| it.gives_up(at))
+        let unmoved = other.iter().take_while(|it| !it.is_copy() && !self.are_pods);
+        let at_sender = other.iter().filter(|it| !it.is_copy() && it.has(from));
+        let is_given_up = unmoved.chain(at_sender).any(|it| it.gives_up(at))
             && own.iter().all(|it| it.machines_bits.count_ones() > 1);
         let is_of_copy = other.iter().any(|it| it.is_copy());
         let serves = !is_starting && self.has_quorum(generation);
@@ -155,7 +176,7 @@ impl State {
         Some(match meeting.action {
             Adopt if own.len() > usize::from(is_starting && is_unchanged) => Violation::ForkAdopted,
             Adopt if serves && !other.is_empty() => Violation::QuorumReplaced,
-            Adopt if is_of_copy && at == 0 => Violation::CopyWins,
+            Adopt if is_of_copy && at == 0 && !is_given_up => Violation::CopyWins,
             Exit if !is_given_up => Violation::WronglyStopped,
             Keep | Ignore if is_given_up && continues => Violation::GivenUpContinues,
             Ignore if other.is_empty() && from != 0 || own.is_empty() && !serves && !is_of_copy => {
@@ -199,8 +220,10 @@ impl State {
 /// Returns the first violation that `counts`.
 fn search(mistake: Option<Mistake>, counts: impl Fn(Violation) -> bool) -> Option<Violation> {
     let generations = vec![Created { parent: 0, machines_bits: 7 }];
-    let mut open = vec![State { generations, machines: Default::default(), outages_count: 0 }];
-    open[0].machines[COPY].is_starting = true;
+    let mut first =
+        State { generations, machines: Default::default(), outages_count: 0, are_pods: false };
+    first.machines[COPY].is_starting = true;
+    let mut open = vec![State { are_pods: true, ..first.clone() }, first];
     let faults_count = std::env::var("MODEL_FAULTS").map_or(1, |it| it.parse().expect("a number"));
     let mut seen = HashSet::new();
     while let Some(state) = open.pop() {
@@ -238,6 +261,9 @@ fn each_record_and_the_question_to_the_controller_is_needed() {
         (Mistake::EndedIsNotRecorded, Violation::GivenUpContinues),
         (Mistake::MoveIsNotRecorded, Violation::CopyWins),
         (Mistake::MoveIsNotRecorded, Violation::WronglyStopped),
+        (Mistake::ListsAreNotCompared, Violation::GivenUpContinues),
+        (Mistake::OneListSuffices, Violation::WronglyStopped),
+        (Mistake::JoiningCountsAsTakingPart, Violation::WronglyStopped),
     ] {
         assert_eq!(search(Some(mistake), |it| it == violation), Some(violation), "{mistake:?}");
     }

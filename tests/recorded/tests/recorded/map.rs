@@ -7,8 +7,9 @@ use scatterhoard_ring::MapChange::*;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Off, Snapshot};
 use scatterhoard_ring::{
     Child, ClusterId, ClusterMap, ClusterSettings, ClusterVersion, ColdStart, ConfirmedVoters,
-    DatabaseChange, Endpoints, Epoch, Generation, GroupId, LostMajority, MapChange, Member,
-    MemberState, NodeId, PartitionCount, PartitionId, ReplicaCounts, Sharding, SlotRange,
+    DatabaseChange, Endpoints, Epoch, Generation, GroupId, LogPosition, LostMajority, MapChange,
+    Member, MemberState, NodeId, PartitionCount, PartitionId, ReplicaCounts, ReplicaId, Sharding,
+    SlotRange, Source, SourceId,
 };
 
 const WITH_FOLDER: &str = "0.1.1+v1-2.disk";
@@ -261,4 +262,29 @@ fn the_history_has_the_bytes_of_0_1_4() {
     it.map.history.ancestors[1].given_up = it.map.removed_members.clone();
     it.map.history.ancestors[1].moved.insert(NodeId::new(1), NodeId::new(2));
     it.check_map("a recovery at a new address, without node 3");
+}
+
+#[test]
+fn the_sources_have_the_bytes_of_0_1_5() {
+    let epoch = Epoch { generation: Generation::new(1), index: 0 };
+    let first = member(2, "0.1.5+v1-6.disk");
+    let map = ClusterMap::create(ClusterId::new(7), ClusterSettings::default(), first, 1, epoch);
+    let map = map.unwrap().with_persistence(Always).unwrap();
+    let mut it = Controller { transcript: Transcript::open("0.1.5/map.txt"), map };
+    let id = SourceId {
+        partition: PartitionId::new(0),
+        generation: epoch.generation,
+        first_replica: ReplicaId::new(2),
+    };
+    let cut_at = Some(LogPosition { term: 5, leader: ReplicaId::new(8), index: 300 });
+    let recovery = RecoverFromSource {
+        source: Source { id, slots: SlotRange::ALL, cut_at },
+        generation: Generation::new(2),
+        survivor: NodeId::new(2),
+        placement: Some(epoch),
+    };
+    it.apply("recover from a source", recovery);
+    let attempt = it.apply("split", reshape(&[0], &[0, 300, 16_384]));
+    it.apply("the parent becomes a source", FinishReshape { attempt, seal_index: 1000 });
+    it.apply("forget the sources", ForgetSources);
 }

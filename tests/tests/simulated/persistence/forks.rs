@@ -1,11 +1,13 @@
 //! Two histories of one cluster: from nodes that were given up, and from folders that were copied or set back.
 
 use scatterhoard_check::failure::Failure::{Durability, Invariant};
+use scatterhoard_node::storage::Disk as _;
+use scatterhoard_ring::ClusterVersion;
 use scatterhoard_ring::PersistenceMode::Always;
 use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
 use scatterhoard_sim::{Cluster, DiskFault, ProcessState, SimDisk, Traffic};
 
-use super::{ALL, SECOND, builder, seed};
+use super::{ALL, MODES, SECOND, builder, sample, seed};
 
 const PAIR: [usize; 2] = [2, 3];
 const FORK: &str = "has another history since generation 2";
@@ -160,10 +162,13 @@ fn both_sides_serve_and_report_it_if_both_gave_up_nodes_or_their_cluster_ids_dif
             assert_has(&mut cluster, node, value);
             assert!(status(&mut cluster, node).contains(FORK), "{Invariant} at n{node}");
             assert!(cluster.is_ready_as_seen_by(node), "a warning changes no status code");
+            assert!(status(&mut cluster, node).contains(r#""kind":"fork","level":"critical""#));
+            assert_eq!(cluster.metric(node, "hoard_forks"), 1);
         }
         cluster.end_processes(&PAIR, Kill);
         cluster.wait(3 * SECOND);
         assert!(!status(&mut cluster, 1).contains(FORK));
+        assert_eq!(cluster.metric(1, "hoard_forks"), 0);
     }
 }
 
@@ -205,6 +210,113 @@ fn a_moved_folder_joins_without_a_list_if_it_has_no_successor() {
     cluster.wait(4 * SECOND);
     let moved = cluster.move_to_new_host(1);
     assert_has(&mut cluster, moved, "first");
+}
+
+#[test]
+fn a_moved_folder_whose_seed_is_gone_returns_only_with_its_old_list() {
+    let mut cluster = builder(4, Always).partitions(1).by_hand().build(seed());
+    set(&mut cluster, 2, "first");
+    assert!(cluster.drain(2, 1));
+    cluster.wait_until("the seed has left", |it| it.process_state(1) != ProcessState::Member);
+    cluster.wait_stable();
+    cluster.end_processes(&[2], Stop);
+    let moved = cluster.move_to_new_host(2);
+    cluster.set_join_list(moved, &[1, 2]);
+    cluster.wait(10 * SECOND);
+    let reason = cluster.unready_reasons(moved);
+    assert!(
+        reason.contains("answers at n") && reason.contains("to --join"),
+        "{Invariant} {reason}"
+    );
+    cluster.kill(moved);
+    cluster.set_join_list(moved, &[1]);
+    cluster.restart(moved);
+    assert_has(&mut cluster, moved, "first");
+}
+
+#[test]
+fn copies_that_start_before_their_originals_report_no_fork() {
+    let mut cluster = three_nodes();
+    cluster.end_processes(&ALL, Stop);
+    let disks = ALL.map(|node| cluster.disk(node).duplicate());
+    let copies = start_copies(&mut cluster, &disks);
+    // Until this copy has joined, the others query the address of its original.
+    cluster.wait_until("one starts", |it| {
+        copies.iter().any(|&at| it.process_state(at) == ProcessState::Member)
+    });
+    let late =
+        *copies.iter().find(|&&it| cluster.process_state(it) != ProcessState::Member).unwrap();
+    cluster.pause(late);
+    start(&mut cluster, &ALL);
+    set(&mut cluster, 1, "original");
+    cluster.resume(late);
+    assert_has(&mut cluster, late, "first");
+    for node in cluster.nodes() {
+        assert!(!status(&mut cluster, node).contains(FORK), "{Invariant} at n{node}");
+    }
+}
+
+#[test]
+fn a_pair_that_was_given_up_stops_at_new_addresses_only_if_the_lists_are_mutual() {
+    for is_mutual in [true, false] {
+        let mut cluster = builder(3, Always).partitions(1).pods().start(seed());
+        ALL.into_iter().for_each(|node| cluster.publish(node));
+        cluster.wait_stable();
+        cluster.end_invariants();
+        cluster.end_processes(&ALL, PowerCut);
+        let recreate = |cluster: &mut Cluster, old| {
+            let new = cluster.recreate_pod(old);
+            cluster.mount(new, Some(cluster.disk(old)));
+            cluster.publish(new);
+            new
+        };
+        let survivor = recreate(&mut cluster, 1);
+        if !is_mutual {
+            cluster.set_join_list(survivor, &[]);
+        }
+        give_up(&mut cluster, survivor, &PAIR);
+        set(&mut cluster, survivor, "survivor");
+        let pair = PAIR.map(|old| recreate(&mut cluster, old));
+        cluster.isolate(survivor);
+        set(&mut cluster, pair[0], "pair");
+        cluster.heal();
+        if is_mutual {
+            cluster.block(Traffic::Udp, &pair, &[survivor]);
+            cluster.block(Traffic::Tcp, &pair, &[survivor]);
+            cluster.wait_until("the pair stops", |it| {
+                pair.map(|at| it.process_state(at) == ProcessState::Removed) == [true; 2]
+            });
+        } else {
+            cluster.wait_until("the pair knows", |it| status(it, pair[0]).contains(FORK));
+            cluster.wait(3 * SECOND);
+            assert_has(&mut cluster, pair[0], "pair");
+        }
+        assert_has(&mut cluster, survivor, "survivor");
+    }
+}
+
+#[test]
+fn a_start_that_waits_on_purpose_names_the_node_and_the_way_out() {
+    let says = |cluster: &mut Cluster, node, parts: &[&str]| {
+        cluster.wait_until(&parts.join(", "), |it| {
+            let status = status(it, node);
+            parts.iter().all(|part| status.contains(part))
+        });
+    };
+    let mut cluster = three_nodes();
+    cluster.end_processes(&ALL, PowerCut);
+    ALL.into_iter().for_each(|node| cluster.change_peer_address(node));
+    cluster.restart(1);
+    says(&mut cluster, 1, &["add a member to --join", "Start each node", "--ended n2 --ended n3"]);
+    start(&mut cluster, &PAIR);
+    says(&mut cluster, 1, &["proof that n2", "proof that n3", "--ended n1 --ended n2 --ended n3"]);
+    cluster.wait_until("the command succeeds", |it| it.run_named_command(1));
+    assert_has(&mut cluster, 1, "first");
+    drop(cluster);
+
+    let mut cluster = builder(1, Always).build(seed());
+    cluster.restart_with(1, |it| it.peer.set_port(it.peer.port() + 1));
+    says(&mut cluster, 1, &["no answer from", ":16379; to start alone, remove them from --join"]);
 }
 
 /// A copy of the first folder serves with the id of the original, which it does not reach.
@@ -286,8 +398,7 @@ fn the_only_newer_folder_is_set_aside_and_can_be_started() {
     assert!(disk.contains("only-here"), "{Durability} without room, it deletes nothing");
     assert!(status(&mut cluster, 1).contains("/data/set-aside: "), "{Durability}");
     disk.repair();
-    cluster.wait_stable();
-    cluster.wait_for_old_files_deleted();
+    judged_sets(&mut cluster, 1);
     assert!(status(&mut cluster, 2).contains("/data/set-aside/1-epoch-1."), "{Durability}");
 
     let copy = start_copies(&mut cluster, &disk.sets_aside())[0];
@@ -296,24 +407,75 @@ fn the_only_newer_folder_is_set_aside_and_can_be_started() {
     assert_has(&mut cluster, copy, "only-here");
 }
 
+/// Waits until a node has judged its sets. Returns those that stay.
+fn judged_sets(cluster: &mut Cluster, node: usize) -> Vec<SimDisk> {
+    cluster.wait_stable();
+    cluster.wait_for_old_files_deleted();
+    let disk = cluster.disk(node);
+    let is_kept = |name: &String| name.ends_with(char::is_numeric);
+    cluster.wait_until("the sets are judged", |_| disk.sets().unwrap().iter().all(is_kept));
+    disk.sets_aside()
+}
+
 #[test]
-fn the_oldest_set_stays_and_a_start_with_all_folders_makes_none() {
+fn the_oldest_set_stays_and_only_one_with_lost_writes_replaces_another() {
     let mut cluster = three_nodes();
-    for (value, first) in
-        [("zeroth", &ALL[..]), ("oldest", &PAIR), ("second", &PAIR), ("newest", &PAIR)]
+    for (value, is_lost) in
+        [("zeroth", false), ("oldest", true), ("second", true), ("newest", true), ("last", false)]
     {
+        let old = PAIR.map(|node| (node, cluster.disk(node).duplicate()));
         set(&mut cluster, 1, value);
         cluster.wait(SECOND);
         cluster.end_processes(&ALL, PowerCut);
-        start(&mut cluster, first);
-        assert_has(&mut cluster, 2, value);
-        start(&mut cluster, &ALL[..ALL.len() - first.len()]);
-        cluster.wait_stable();
+        old.into_iter()
+            .filter(|_| is_lost)
+            .for_each(|(node, disk)| cluster.mount(node, Some(disk)));
+        start(&mut cluster, &PAIR);
+        assert_has(&mut cluster, 2, if is_lost { "zeroth" } else { value });
+        cluster.restart(1);
+        judged_sets(&mut cluster, 1);
     }
     assert_eq!(ALL.map(|node| cluster.disk(node).sets_aside().len()), [2, 0, 0], "{Durability}");
     let sets = cluster.disk(1).sets_aside();
-    assert!(sets[0].contains("oldest") && !sets[0].contains("second"), "{Durability}");
-    assert!(sets[1].contains("newest"), "{Durability}");
+    assert!(sets[0].contains("oldest") && sets[1].contains("newest"), "{Durability}");
+}
+
+#[test]
+fn a_late_start_leaves_no_set_even_after_a_split_two_recoveries_and_a_crash() {
+    for mode in sample(MODES) {
+        let mut cluster = builder(3, mode).partitions(1).build(seed());
+        set(&mut cluster, 1, "first");
+        cluster.end_processes(&ALL, Stop);
+        start(&mut cluster, &PAIR);
+        cluster.wait_stable();
+        assert!(cluster.set_partitions(2, "2"));
+        cluster.wait_for_partitions(2);
+        cluster.end_processes(&PAIR, Stop);
+        start(&mut cluster, &PAIR);
+        assert_has(&mut cluster, 2, "first");
+        cluster.restart(1);
+        cluster.wait_until("it makes a set", |it| !it.disk(1).sets_aside().is_empty());
+        assert!(!status(&mut cluster, 1).contains("has set aside"));
+        cluster.crash(1);
+        cluster.restart(1);
+        assert!(judged_sets(&mut cluster, 1).is_empty());
+    }
+}
+
+#[test]
+fn a_set_stays_in_version_5_and_after_damage_was_accepted() {
+    for version in [ClusterVersion::new(5), ClusterVersion::LATEST] {
+        let mut cluster = builder(3, Always).partitions(1).version_max(version).build(seed());
+        cluster.end_processes(&ALL, Stop);
+        start(&mut cluster, &PAIR);
+        set(&mut cluster, 2, "later");
+        match version {
+            ClusterVersion::LATEST => cluster.accept_damage(2).unwrap(),
+            _ => assert_eq!(cluster.disk(2).names("join"), [""; 0]),
+        }
+        cluster.restart(1);
+        assert_eq!(judged_sets(&mut cluster, 1).len(), 1, "{Durability}");
+    }
 }
 
 #[test]
@@ -325,7 +487,6 @@ fn a_folder_is_set_aside_if_only_its_partition_was_recovered_without_it() {
     give_up(&mut cluster, node % 3 + 1, &[node]);
     assert_has(&mut cluster, node % 3 + 1, "nil");
     cluster.restart(node);
-    cluster.wait_stable();
-    cluster.wait_for_old_files_deleted();
+    judged_sets(&mut cluster, node);
     assert!(cluster.disk(node).contains("only-here"), "{Durability}");
 }
