@@ -52,7 +52,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-pub(crate) use decision::{Action, Successors, Symptoms};
+pub(crate) use decision::{Action, Symptoms};
 use followers::FollowerStates;
 use hold::AppendHold;
 pub(crate) use hold::marks_appends;

@@ -14,6 +14,7 @@ mod invariants;
 mod persistence;
 mod plan;
 mod preference;
+mod reconfiguration;
 mod recovery;
 mod replica_counts;
 mod reshape;
@@ -39,6 +40,7 @@ pub use plan::{
     controller_voters_count, known_to_all, plan, preview,
 };
 pub use preference::{RingPoint, ring_points, ring_position};
+pub use reconfiguration::{GroupView, MembershipStep, Successors, next_step};
 pub use recovery::{
     Configuration, ConfirmedVoters, CopyInfo, Decision, Evidence, FolderInfo, LastPositions,
     LogPosition, LostMajority, Reason, RecoveryRecords, ReplicaInfo, Source, SourceId, best_copies,

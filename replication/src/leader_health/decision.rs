@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use scatterhoard_ring::ReplicaId;
+use scatterhoard_ring::{ReplicaId, Successors};
 
 use super::lease_monitor::LeaseStatus;
 use super::slow_node::NodeHealth;
@@ -69,15 +69,6 @@ pub(super) enum Role {
     NewLeader,
     /// Unless the other voters can elect a leader among themselves, a successor would need the link to this node, too.
     Leader { can_others_elect: bool },
-}
-
-/// The voters that could get the leadership now.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Successors {
-    /// The best voter that is caught up, responds, and is neither slow nor on probation.
-    pub(crate) fit: Option<ReplicaId>,
-    /// The voter to which the placement requires a transfer as its next step.
-    pub(crate) planned: Option<ReplicaId>,
 }
 
 /// The observations of an election timer.

@@ -6,11 +6,11 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
-use scatterhoard_ring::{Placement, ReplicaId};
+use scatterhoard_ring::{Placement, ReplicaId, Successors};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use super::decision::{Action, Leader, Observations, Successors, decide};
+use super::decision::{Action, Leader, Observations, decide};
 use super::stuck::STUCK_MIN;
 use super::symptoms::response_age;
 use crate::failpoints::{self, TraceEvent};

@@ -1,6 +1,5 @@
-use scatterhoard_ring::{Generation, Replica};
-
 use super::*;
+use crate::{Generation, NodeId, Replica};
 
 fn ids(numbers: &[u64]) -> BTreeSet<ReplicaId> {
     numbers.iter().copied().map(ReplicaId::new).collect()
@@ -83,7 +82,7 @@ fn a_planned_leader_that_would_reject_writes_waits_for_more_voters() {
 #[test]
 fn learners_that_are_ready_are_promoted_without_late_ones_and_not_sooner() {
     let target = placement(&[1, 2, 3], Some(1));
-    let (mut growing, start) = (behind(view(&[1], &[2, 3]), 3), Instant::now());
+    let (mut growing, start) = (behind(view(&[1], &[2, 3]), 3), Duration::from_secs(60));
     let mut ready_since = None;
     for time in [Duration::ZERO, LEARNERS_WAIT_MAX / 2] {
         growing.observe_learners(&mut ready_since, start + time);
@@ -243,16 +242,4 @@ fn a_group_never_shrinks_to_voters_that_are_behind() {
 fn learners_outside_the_placement_are_removed() {
     let target = placement(&[1, 2, 3], Some(1));
     check(&view(&[1, 2, 3], &[9]), &target, &replace_voters(&[1, 2, 3], &[9]));
-}
-
-#[test]
-fn a_membership_proves_a_removal_only_from_its_epoch_on() {
-    let membership =
-        CommittedMembership { epoch: epoch(5), voters_count: 3, replicas: ids(&[1, 2, 3]) };
-    assert!(membership.proves_removed(ReplicaId::new(4), epoch(5)));
-    assert!(
-        !membership.proves_removed(ReplicaId::new(4), epoch(6)),
-        "the replica may not have been added yet"
-    );
-    assert!(!membership.proves_removed(ReplicaId::new(2), epoch(5)));
 }
