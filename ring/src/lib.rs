@@ -11,6 +11,7 @@ mod fixture;
 pub mod fuzz;
 mod history;
 mod invariants;
+mod members;
 mod persistence;
 mod plan;
 mod preference;
@@ -33,6 +34,10 @@ pub use history::{
 };
 pub use invariants::{
     HOSTNAME_BYTES_MAX, InvariantError, LABEL_BYTES_MAX, MEMBERS_MAX, is_hostname,
+};
+pub use members::{
+    HeldReplica, IfNeeded, LeaveMode, LeaveStep, Leaver, MemberEvent, Silence, Standing,
+    member_change,
 };
 pub use persistence::{ColdStart, Persistence, PersistenceMode};
 pub use plan::{

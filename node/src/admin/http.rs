@@ -30,7 +30,7 @@ use hyper::{Request, Response, StatusCode, header};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use scatterhoard_api::{DOCUMENT, Operation};
 use scatterhoard_cluster::{BoxStream, ConnectionLimit, Listener};
-use scatterhoard_ring::{MapChange, MemberState, NodeId};
+use scatterhoard_ring::{LeaveMode, MapChange, MemberState, NodeId};
 use serde::Serialize;
 use tracing::{debug, warn};
 
@@ -50,7 +50,6 @@ use crate::admin::status;
 use crate::admin::versions;
 use crate::bind::ACCEPT_PAUSE;
 use crate::control::controller_client;
-use crate::control::controller_client::LeaveMode;
 use crate::control::health;
 use crate::control::messages::InspectRequest;
 use crate::control::recovery;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use scatterhoard_api::Scaling;
-use scatterhoard_ring::{ClusterMap, MapChange, Member, MemberState, NodeId};
+use scatterhoard_ring::{ClusterMap, LeaveMode, MapChange, Member, MemberState, NodeId};
 
 use crate::admin::context::AdminContext;
 use crate::admin::{preview, status};
 use crate::clock::WallClock as _;
-use crate::control::controller_client::{self, LeaveMode};
+use crate::control::controller_client;
 use crate::control::health;
 
 /// Drains members until `target` are left, or only reports which ones with `is_dry_run`. Returns when all of them are

@@ -12,8 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_cluster::{LinkFault, View};
 use scatterhoard_ring::{
-    ClusterMap, Epoch, Feature, GroupId, LeaderReport, LeaderReports, MapChange, MemberState,
-    NodeId, Observed, known_to_all, plan,
+    ClusterMap, Epoch, GroupId, LeaderReport, LeaderReports, MapChange, MemberEvent, MemberState,
+    NodeId, Observed, Silence, Standing, known_to_all, member_change, plan,
 };
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -31,16 +31,9 @@ use crate::peer::request::{Request as _, member_target};
 /// Interval between planning rounds.
 const PLAN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A longer interval between two rounds shows that this process was suspended and could not observe other
-/// nodes.
-const GAP_MAX: Duration = Duration::from_millis(1500);
-
 /// Interval between the reports of a leader, and maximum age of a valid report.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 const REPORT_AGE_MAX: Duration = Duration::from_secs(3);
-
-/// A member counts as silent after this time. Gossip has found a running one by then.
-const SILENT_AFTER: Duration = Duration::from_secs(3);
 
 /// Maximum number of changes in one round. Further changes wait for the next round.
 const CHANGES_COUNT_MAX: usize = 16;
@@ -152,7 +145,8 @@ impl LeaderReportStore {
 
 /// Runs planning rounds while this node leads the controller.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
-    let mut unseen = UnseenMembers::default();
+    let mut contacts = Contacts { silence: Silence::default(), observed_at: Instant::now() };
+    let mut faults = FaultTimes::default();
     let mut maps = core.shared.cluster_map.subscribe();
     loop {
         tokio::select! {
@@ -164,12 +158,13 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         }
         if let Some(map) = core.shared.cluster_map.newest() {
             core.leader_reports.observe_map(&map);
+            contacts.observe(&core, &map);
         }
         if !controller_client::is_leader(&core) {
-            unseen = UnseenMembers::default();
+            faults = FaultTimes::default();
             continue;
         }
-        run_planning_round(&core, &mut unseen).await;
+        run_planning_round(&core, &mut contacts, &mut faults).await;
     }
 }
 
@@ -217,9 +212,8 @@ fn is_connected(core: &ControlContext, node: NodeId) -> bool {
     core.shared.peers.is_connected(node) && !forks::is_stranger(core, node)
 }
 
-/// If this leader reaches fewer than half of the members, the fault may be its own.
-fn reaches_half(core: &ControlContext, map: &ClusterMap) -> bool {
-    2 * disconnected(core, &map.members.keys().copied().collect()).len() <= map.members.len()
+fn standing(core: &ControlContext) -> Standing {
+    if controller_client::is_leader(core) { Standing::Leader } else { Standing::Follower }
 }
 
 /// Records the maps that the members have.
@@ -233,7 +227,11 @@ fn record_epochs(core: &ControlContext, map: &ClusterMap, view: &View) {
     }
 }
 
-async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembers) {
+async fn run_planning_round(
+    core: &Arc<ControlContext>,
+    contacts: &mut Contacts,
+    faults: &mut FaultTimes,
+) {
     let _turn = core.placement_turn.acquire().await;
     let view = Arc::clone(&core.partitions.views.borrow());
     let mut alive: BTreeSet<_> = view.alive.keys().copied().collect();
@@ -241,11 +239,8 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
     for _ in 0..CHANGES_COUNT_MAX {
         let Some(map) = core.shared.cluster_map.newest() else { return };
         core.leader_reports.observe_map(&map);
-        let is_seen = |node: NodeId| alive.contains(&node) || is_connected(core, node);
+        contacts.observe(core, &map);
         let reports = core.leader_reports.reports();
-        let unresponsive = unseen.find_unresponsive(&map, Instant::now(), is_seen);
-        let unresponsive = unresponsive.filter(|_| reaches_half(core, &map));
-        let to_remove = unresponsive.filter(|&node| is_dispensable(&map, &reports, node));
         // Without a majority in view, the view is still incomplete: replacing all replicas that seem lost
         // would move everything to this node.
         let sees_majority =
@@ -254,7 +249,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
         let known = core.leader_reports.known_members(&map);
         let links = links::graph(core, &map);
         let failed_disks = health::members_with_failed_disks(core);
-        let silent = &unseen.unseen_for(SILENT_AFTER) - &core.recovery.returning.lock();
+        let silent = &contacts.silence.silent() - &core.recovery.returning.lock();
         let unable = &failed_disks | &silent;
         let mute = links.mute_members();
         let held = held_groups(&map, |group| reports.contains_key(&group), &mute);
@@ -262,7 +257,7 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             alive: alive.clone(),
             known,
             disconnected: disconnected(core, &alive),
-            mute: lasting(&mut unseen.mute_since, &mute, replace_after(&map)),
+            mute: lasting(&mut faults.mute_since, &mute, replace_after(&map)),
             has_broken_links: !links.is_complete(),
             unreachable: links.links_with(LinkFault::Broken).collect(),
             slow: health::members_slow_for(core, health::REASSIGN_AFTER),
@@ -274,14 +269,14 @@ async fn run_planning_round(core: &Arc<ControlContext>, unseen: &mut UnseenMembe
             former_places: core.former_places.lock().of_members(&map),
             departing: core.leader_reports.departing(&map),
             silent,
-            faltering: &unable - &lasting(&mut unseen.unable_since, &unable, replace_after(&map)),
-            overdue: unseen.unseen_for(replace_after(&map)),
-            held_for_long: lasting(&mut unseen.held_since, &held, replace_after(&map)),
+            faltering: &unable - &lasting(&mut faults.unable_since, &unable, replace_after(&map)),
+            overdue: contacts.silence.overdue(&map),
+            held_for_long: lasting(&mut faults.held_since, &held, replace_after(&map)),
             has_changing_members: core.leader_reports.has_changing_members(),
             defers_reshapes: core.reshapes.are_deferred(),
         };
         let planned = || plan(&map, &reports, &observed).filter(|_| sees_majority);
-        let change = to_remove.map(|node| removal(core, &map, node)).or_else(planned);
+        let change = removal(core, &map, &reports, &observed.overdue).or_else(planned);
         let Some(change) = change else { return };
         info!(?change, "proposing a change of the cluster map");
         match controller_client::propose(core, &change).await {
@@ -307,29 +302,20 @@ fn lasting<T: Copy + Ord>(
     current.iter().copied().filter(is_old).collect()
 }
 
-fn removal(core: &ControlContext, map: &ClusterMap, node: NodeId) -> MapChange {
-    match map.versions.allows(Feature::RecoveryRecords) && !core.recovery.ended(map).contains(&node)
-    {
-        true => MapChange::RemoveSilentMember { node },
-        false => MapChange::RemoveMember { node },
-    }
+fn removal(
+    core: &ControlContext,
+    map: &ClusterMap,
+    reports: &LeaderReports,
+    overdue: &BTreeSet<NodeId>,
+) -> Option<MapChange> {
+    let disconnected = &disconnected(core, &map.members.keys().copied().collect());
+    let ended = &core.recovery.ended(map);
+    member_change(map, reports, MemberEvent::Silence { overdue, disconnected, ended })
 }
 
-/// Returns true if every Raft group works without an unresponsive member: the group's leader has had recent contact with a
-/// quorum. Otherwise the member may have the last copy of some data, also one that no placement lists any more, and a
-/// timeout is no reason to drop that copy.
-fn is_dispensable(map: &ClusterMap, reports: &LeaderReports, node: NodeId) -> bool {
-    map.groups().all(|(group, generation, placement)| {
-        let has_others = placement.nodes().any(|other| other != node);
-        has_others && reports.get(&group).is_some_and(|report| report.generation == generation)
-    })
-}
-
-/// Start of each member's unresponsive period. Valid only while this process is not suspended.
+/// The start of faults, as far as this node has seen them in its present leadership.
 #[derive(Default)]
-struct UnseenMembers {
-    last_check: Option<Instant>,
-    unseen_since: BTreeMap<NodeId, Instant>,
+struct FaultTimes {
     /// The time since when each recovered partition with a leader has waited for members.
     held_since: BTreeMap<GroupId, Instant>,
     /// The time since when each member has been unable to take a copy.
@@ -338,28 +324,21 @@ struct UnseenMembers {
     mute_since: BTreeMap<NodeId, Instant>,
 }
 
-impl UnseenMembers {
-    fn unseen_for(&self, time: Duration) -> BTreeSet<NodeId> {
-        self.unseen_since.iter().filter(|it| it.1.elapsed() >= time).map(|it| *it.0).collect()
-    }
+/// Passes the contacts of this node and its time on to [`Silence`].
+struct Contacts {
+    silence: Silence,
+    observed_at: Instant,
+}
 
-    /// A member that has been unresponsive for the time in the cluster settings.
-    fn find_unresponsive(
-        &mut self,
-        map: &ClusterMap,
-        now: Instant,
-        is_seen: impl Fn(NodeId) -> bool,
-    ) -> Option<NodeId> {
-        if self.last_check.is_some_and(|at| now - at > GAP_MAX) {
-            self.unseen_since.clear();
-        }
-        self.last_check = Some(now);
-        self.unseen_since.retain(|node, _| map.members.contains_key(node) && !is_seen(*node));
-        for &node in map.members.keys().filter(|&&node| !is_seen(node)) {
-            self.unseen_since.entry(node).or_insert(now);
-        }
-        let timeout = replace_after(map);
-        self.unseen_since.iter().find(|&(_, &since)| now - since >= timeout).map(|(&node, _)| node)
+impl Contacts {
+    fn observe(&mut self, core: &ControlContext, map: &ClusterMap) {
+        let view = Arc::clone(&core.partitions.views.borrow());
+        let is_seen = |node| {
+            node == core.shared.node || view.alive.contains_key(&node) || is_connected(core, node)
+        };
+        let now = Instant::now();
+        self.silence.observe(map, standing(core), now - self.observed_at, is_seen);
+        self.observed_at = now;
     }
 }
 
@@ -393,83 +372,5 @@ pub(crate) async fn send_reports(core: Arc<ControlContext>) {
 pub(crate) fn receive_reports(core: &ControlContext, request: ReportRequest) {
     for (group, report) in request.reports {
         core.leader_reports.put(group, report);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use scatterhoard_ring::{
-        ClusterId, ClusterMap, ClusterSettings, Endpoints, Epoch, Generation, Member, MemberState,
-    };
-
-    use super::*;
-
-    fn map() -> ClusterMap {
-        let addr = std::net::SocketAddr::from(([127, 0, 0, 1], 1));
-        let member = Member {
-            node: NodeId::new(1),
-            name: "a".to_owned(),
-            zone: String::new(),
-            endpoints: Endpoints { peer: addr, listen: addr, any_key: addr, http: addr },
-            state: MemberState::Active,
-            admitted: Epoch::default(),
-            version: String::new(),
-            hostname: String::new(),
-        };
-        let epoch = Epoch { generation: Generation::new(1), index: 0 };
-        ClusterMap::create(ClusterId::new(1), ClusterSettings::default(), member, 1, epoch)
-            .expect("the settings are valid")
-    }
-
-    #[test]
-    fn no_member_is_removed_while_any_group_lacks_a_leader() {
-        let (map, unplaced) = (map(), NodeId::new(2));
-        let report = |(group, generation, placement): (_, _, &scatterhoard_ring::Placement)| {
-            let report = scatterhoard_ring::LeaderReport {
-                generation,
-                term: 1,
-                leader: placement.replicas[0].id,
-                epoch: placement.epoch,
-                voters: placement.ids().collect(),
-                learners: BTreeSet::new(),
-                index: 1,
-                bytes: 0,
-            };
-            (group, report)
-        };
-        let mut reports = LeaderReports::from_iter(map.groups().map(report));
-        assert!(is_dispensable(&map, &reports, unplaced));
-        reports.pop_last();
-        assert!(!is_dispensable(&map, &reports, unplaced), "it may have an earlier generation");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_member_is_unresponsive_after_the_time_in_the_settings() {
-        let (map, mut unseen, start) = (map(), UnseenMembers::default(), Instant::now());
-        let mut last = None;
-        for tick in 0..301 {
-            last = unseen.find_unresponsive(&map, start + tick * PLAN_INTERVAL, |_| false);
-            assert_eq!(last.is_some(), tick >= 300, "tick {tick}");
-        }
-        assert_eq!(last, Some(NodeId::new(1)));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn after_a_suspension_no_member_counts_as_unresponsive() {
-        let (map, mut unseen, start) = (map(), UnseenMembers::default(), Instant::now());
-        assert_eq!(unseen.find_unresponsive(&map, start, |_| false), None);
-        let later = start + Duration::from_secs(3600);
-        assert_eq!(unseen.find_unresponsive(&map, later, |_| false), None);
-        assert_eq!(unseen.find_unresponsive(&map, later + PLAN_INTERVAL, |_| false), None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn one_contact_resets_the_unresponsive_time() {
-        let (map, mut unseen, start) = (map(), UnseenMembers::default(), Instant::now());
-        for tick in 0..600 {
-            let unresponsive =
-                unseen.find_unresponsive(&map, start + tick * PLAN_INTERVAL, |_| tick == 299);
-            assert_eq!(unresponsive, None, "tick {tick}");
-        }
     }
 }

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use scatterhoard_cluster::Target;
 use scatterhoard_replication::failpoints::{self, Failpoint};
 use scatterhoard_replication::{ChangeResult, ProposeError, RaftReplica};
-use scatterhoard_ring::{ClusterMap, GroupId, MapChange, MemberState, NodeId};
-use serde::{Deserialize, Serialize};
+use scatterhoard_ring::{
+    ClusterMap, GroupId, LeaveMode, MapChange, MemberEvent, NodeId, member_change,
+};
 use tokio::time::Instant;
 
 use crate::control::context::ControlContext;
@@ -105,18 +106,6 @@ pub(crate) fn broadcast_map(core: &Arc<ControlContext>, map: &Arc<ClusterMap>) {
     core.publish_meta();
 }
 
-/// Time at which a node leaves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum LeaveMode {
-    /// After other nodes have taken over all of its replicas.
-    Graceful,
-    /// Immediately: replicas that no other node can take over are lost.
-    Immediate,
-    /// As `Graceful`, from an operator or a node that still has replicas. Never removes the member: only the node
-    /// itself knows when its replicas are no longer needed.
-    Drain,
-}
-
 /// Reports to the controller that a node is leaving, or that it has no replicas left to hand over. Can be
 /// repeated.
 ///
@@ -162,19 +151,12 @@ async fn record_leave(
     let Some(map) = core.shared.cluster_map.newest() else {
         return Err("no cluster map yet".to_owned());
     };
-    let Some(member) = map.members.get(&node) else { return Ok(()) };
-    if mode == LeaveMode::Immediate {
+    if mode == LeaveMode::Immediate && map.members.contains_key(&node) {
         core.leader_reports.record_departing(node);
     }
-    let change = match member.state {
-        MemberState::Active => MapChange::MarkLeaving { node },
-        // In the other modes, it may still have the only voter of a group whose placement has changed.
-        MemberState::Leaving
-            if mode == LeaveMode::Graceful && map.replicas_on(node).next().is_none() =>
-        {
-            MapChange::RemoveMember { node }
-        }
-        MemberState::Leaving => return Ok(()),
+    let event = MemberEvent::Leave(node, mode);
+    let Some(change) = member_change(&map, &core.leader_reports.reports(), event) else {
+        return Ok(());
     };
     match propose(core, &change).await {
         Ok(Ok(_)) => Ok(()),

@@ -6,22 +6,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use scatterhoard_replication::CommittedMembers;
-use scatterhoard_ring::{ClusterMap, GroupId, MemberState};
+use scatterhoard_ring::{GroupId, HeldReplica, IfNeeded, LeaveMode, LeaveStep, Leaver};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
 use crate::control::context::ControlContext;
-use crate::control::controller_client::{self, LeaveMode};
+use crate::control::controller_client;
 use crate::control::membership::RETRY_INTERVAL;
-
-/// The action at the timeout, if a group cannot continue without this node.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum IfNeeded {
-    Stop,
-    /// It serves, and goes on handing over.
-    Stay,
-}
 
 /// State of a node's replicas after it has left.
 pub(crate) struct LeaveProgress {
@@ -39,7 +30,7 @@ pub(crate) async fn leave(
     timeout: Duration,
     if_needed: IfNeeded,
 ) -> LeaveProgress {
-    let (by, drop_at) = (Instant::now() + timeout, Instant::now() + timeout * 3 / 4);
+    let started_at = Instant::now();
     core.leaving.store(true, Ordering::SeqCst);
     core.publish_meta();
     if core.shared.cluster_map.newest().is_none_or(|map| map.members.len() < 2) {
@@ -50,37 +41,26 @@ pub(crate) async fn leave(
     let mut is_late = false;
     loop {
         let map = maps.borrow_and_update().clone();
-        let state =
-            map.as_ref().and_then(|map| map.members.get(&core.shared.node)).map(|it| it.state);
-        let Some((map, state)) = map.as_ref().zip(state) else { break };
-        if Instant::now() >= by {
-            if if_needed == IfNeeded::Stop
-                || core.shared.shutdown.is_cancelled()
-                || !is_needed(core, map)
-            {
-                break;
-            } else if !std::mem::replace(&mut is_late, true) {
-                warn!(
-                    "--leave-timeout is over, but data would be unavailable without this node; it stops after the handover"
-                );
-            }
-        }
-        let placed: BTreeSet<_> =
-            map.replicas_on(core.shared.node).map(|(group, ..)| group).collect();
-        let has_replicas = !local_groups(core).is_empty();
-        let is_waiting = state == MemberState::Leaving && has_replicas;
-        let mode = if is_waiting && Instant::now() >= drop_at {
-            dropped.extend(placed.iter().copied());
-            LeaveMode::Immediate
-        } else if has_replicas {
-            // The controller's map can be newer. There, `Graceful` would remove this node before its handover.
-            LeaveMode::Drain
-        } else {
-            LeaveMode::Graceful
+        let Some(map) = map else { break };
+        let (node, elapsed) = (core.shared.node, started_at.elapsed());
+        let if_needed =
+            if core.shared.shutdown.is_cancelled() { IfNeeded::Stop } else { if_needed };
+        let leaver = Leaver { node, replicas: held_replicas(core), elapsed, timeout, if_needed };
+        let request = match leaver.next_step(&map) {
+            LeaveStep::Stop => break,
+            LeaveStep::Wait => None,
+            LeaveStep::Request(mode) => Some(mode),
         };
-        if (!is_waiting || (mode == LeaveMode::Immediate && !placed.is_empty()))
-            && let Err(reason) =
-                controller_client::request_leave(core, core.shared.node, mode).await
+        if elapsed >= timeout && !std::mem::replace(&mut is_late, true) {
+            warn!(
+                "--leave-timeout is over, but data would be unavailable without this node; it stops after the handover"
+            );
+        }
+        if request == Some(LeaveMode::Immediate) {
+            dropped.extend(map.replicas_on(node).map(|(group, ..)| group));
+        }
+        if let Some(mode) = request
+            && let Err(reason) = controller_client::request_leave(core, node, mode).await
         {
             info!(reason, "leave request not accepted yet");
         }
@@ -104,23 +84,18 @@ fn local_groups(core: &ControlContext) -> Vec<GroupId> {
     core.partitions.replicas.all().iter().map(|replica| replica.group.spec().group).collect()
 }
 
-/// Returns true if a group has no majority without this node, and some member stays that could take over.
-fn is_needed(core: &ControlContext, map: &ClusterMap) -> bool {
-    let me = core.shared.node;
-    let has_majority = |CommittedMembers { voters, nodes, .. }: &CommittedMembers| {
-        let others = voters.iter().filter_map(|id| nodes.get(id));
-        let others = others.filter(|&&node| node != me && core.shared.peers.is_connected(node));
-        2 * others.count() > voters.len()
-    };
-    let needs_replica = core.partitions.replicas.all().iter().any(|local| {
+fn held_replicas(core: &ControlContext) -> Vec<HeldReplica> {
+    let is_reached = |node| node != core.shared.node && core.shared.peers.is_connected(node);
+    let held = core.partitions.replicas.all().into_iter().map(|local| {
         let (spec, members) = (local.group.spec(), local.group.members());
-        // The data of an earlier generation is needed until the next one has its voters.
-        map.generation(spec.group) != Some(spec.generation)
-            || members.voters.contains(&spec.replica) && !has_majority(&members)
+        let voters = members.voters.iter().filter_map(|id| members.nodes.get(id));
+        HeldReplica {
+            group: spec.group,
+            generation: spec.generation,
+            votes: members.voters.contains(&spec.replica),
+            voters_count: members.voters.len(),
+            reached_count: voters.filter(|&&node| is_reached(node)).count(),
+        }
     });
-    let starts_generation = map
-        .groups()
-        .any(|(group, ..)| map.recovering_replica(group).is_some_and(|it| it.node == me));
-    (needs_replica || starts_generation)
-        && map.members.values().any(|it| it.node != me && it.state == MemberState::Active)
+    held.collect()
 }

@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterVersion, DatabaseChange, Epoch, GroupId, LABEL_BYTES_MAX,
-    LeaderReport, LostMajority, Member, NodeId, PartitionCount, PartitionId, PersistenceMode,
-    ReplicaCounts, ReplicaId, ReplicaInfo,
+    LeaderReport, LeaveMode, LostMajority, Member, NodeId, PartitionCount, PartitionId,
+    PersistenceMode, ReplicaCounts, ReplicaId, ReplicaInfo,
 };
 use scatterhoard_wire::{Versioned, socket_addr};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::control::bootstrap::Phase;
-use crate::control::controller_client::LeaveMode;
 use crate::control::metadata::MetadataError;
 use crate::control::recovery::ballot::Ballot;
 use crate::peer::request::requests;

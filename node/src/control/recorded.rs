@@ -4,14 +4,15 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use scatterhoard_recorded::{Transcript, Variants};
-use scatterhoard_ring::{ClusterMap, GroupId, LastPositions, NodeId, PartitionId, ReplicaId};
+use scatterhoard_ring::{
+    ClusterMap, GroupId, LastPositions, LeaveMode, NodeId, PartitionId, ReplicaId,
+};
 use scatterhoard_wire::{Versioned, decode, encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::bootstrap::Phase;
-use super::controller_client::LeaveMode;
 use super::forks::Ancestry;
 use super::messages::*;
 use super::metadata::MetadataError;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::{ClusterMap, Evidence, MapChange, NodeId};
+use scatterhoard_ring::{ClusterMap, Evidence, MemberEvent, NodeId, member_change};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
@@ -135,30 +135,8 @@ pub(crate) fn merge_decisions(core: &ControlContext, map: &ClusterMap, response:
 /// Removes members that have ended, and purges removed members that no longer matter.
 pub(super) async fn remove_ended_members(core: &Arc<ControlContext>, map: &ClusterMap) {
     let ended = core.recovery.reported_ended();
-    let change = if let Some(&node) = map.members.keys().find(|node| ended.contains(node)) {
-        MapChange::RemoveMember { node }
-    } else if let Some(&node) = map.removed_members.keys().find(|node| ended.contains(node)) {
-        MapChange::ForgetRemoved { node }
-    } else if let Some((&node, _)) = map.removed_members.first_key_value()
-        && voters_match_map(core, map)
-    {
-        MapChange::ForgetRemoved { node }
-    } else {
-        return;
-    };
-    propose(core, &change).await;
-}
-
-/// Returns true if the voters of every group match the cluster map. Then no other node has a vote.
-///
-/// A membership is newer than its placement if its map was lost with the controller. No step of the group changes that.
-fn voters_match_map(core: &ControlContext, map: &ClusterMap) -> bool {
-    let reports = core.leader_reports.reports();
-    map.groups().all(|(group, generation, placement)| {
-        reports.get(&group).is_some_and(|report| {
-            let has_same_voters = report.voters.iter().copied().eq(placement.ids());
-            let is_current = report.generation == generation && report.epoch >= placement.epoch;
-            is_current && has_same_voters && report.learners.is_empty()
-        })
-    })
+    let event = MemberEvent::Ended(&ended);
+    if let Some(change) = member_change(map, &core.leader_reports.reports(), event) {
+        propose(core, &change).await;
+    }
 }
