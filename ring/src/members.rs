@@ -96,8 +96,18 @@ pub fn member_change(
 }
 
 /// If the leader reaches fewer than half of the members, the fault may be its own.
+///
+/// A crash loop at changing addresses leaves any number of dead members, which must not outnumber the living. None but the
+/// first has a replica, because that one never [learns](crate::known_to_all) of the others. So a member without a connection
+/// and without replicas does not count, if this generation of the controller has admitted it. An earlier one does: a recovery
+/// leaves all replicas on one node, which may be behind a firewall.
 fn reaches_half(map: &ClusterMap, disconnected: &BTreeSet<NodeId>) -> bool {
-    2 * disconnected.len() <= map.members.len()
+    let (missing, reached): (Vec<_>, Vec<_>) =
+        map.members.values().partition(|it| disconnected.contains(&it.node));
+    let counted = missing.iter().filter(|it| {
+        it.admitted.generation < map.epoch.generation || map.replicas_on(it.node).next().is_some()
+    });
+    counted.count() <= reached.len()
 }
 
 /// Returns true if every Raft group works without an unresponsive member: the group's leader has had recent contact with a

@@ -1,5 +1,5 @@
 use super::*;
-use crate::fixture::{apply_change, cluster_map, node, partition, report};
+use crate::fixture::{apply_change, cluster_map, node, partition, report, set_placement};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -28,6 +28,18 @@ fn no_member_is_removed_while_any_group_lacks_a_leader() {
     assert!(removes(&map, &reports, &[2]));
     reports.pop_last();
     assert!(!removes(&map, &reports, &[2]), "it may have an earlier generation");
+}
+
+#[test]
+fn a_silent_majority_stays_if_it_has_replicas_or_precedes_a_recovery() {
+    let mut map = cluster_map(3, 1);
+    assert!(removes(&map, &settled_reports(&map), &[2, 3]));
+    let recovered = map.recover_controller(node(1), 0).unwrap();
+    apply_change(&mut map, set_placement(partition(0), &[1, 2, 3], Some(1)));
+    for map in [map, recovered] {
+        assert!(!removes(&map, &settled_reports(&map), &[2, 3]));
+        assert!(removes(&map, &settled_reports(&map), &[3]));
+    }
 }
 
 #[test]

@@ -24,6 +24,7 @@ mod library;
 mod links;
 mod loads;
 mod long_commands;
+mod members;
 mod memory;
 mod message_counts;
 mod near;

@@ -268,8 +268,15 @@ fn a_node_that_cannot_reach_the_candidate_does_not_prevent_the_start() {
 #[test]
 fn a_leader_that_reaches_a_minority_removes_no_member() {
     let mut cluster = builder(9, Always).replicas(1).partitions(1).build(seed());
-    // Each group keeps its quorum.
     let mut minority = Vec::from_iter(cluster.controller_voters().into_iter().take(3));
+    cluster.end_processes(&minority, Kill);
+    minority.iter().for_each(|&node| cluster.restart(node));
+    cluster.wait_until("the controller is recovered", |it| it.nodes_at_generation(2).len() == 9);
+    cluster.wait_stable();
+    // Each group keeps its quorum.
+    let mut voters = Vec::from_iter(cluster.controller_voters());
+    voters.sort_by_key(|it| !minority.contains(it));
+    minority = voters[..3].to_vec();
     minority.push(cluster.leader_of("k"));
     let mut majority = cluster.nodes();
     majority.retain(|it| !minority.contains(it));

@@ -1,0 +1,46 @@
+//! The removal of dead members while other faults continue.
+
+use std::time::Duration;
+
+use scatterhoard_check::failure::Failure::Liveness;
+use scatterhoard_ring::PersistenceMode;
+use scatterhoard_sim::{Cluster, Outage, ProcessState};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Crashes a node this often. Each new process has another name and address.
+fn crash_loop(cluster: &mut Cluster, mut node: usize, count: usize) {
+    for _ in 0..count {
+        cluster.crash(node);
+        node = cluster.join();
+        cluster.set_join_list(node, &[1, 2]);
+        cluster.wait_until("it has joined", |it| it.process_state(node) == ProcessState::Member);
+    }
+}
+
+fn assert_repaired_after_crash_loop(mut cluster: Cluster) {
+    cluster.set("k", "v").acked();
+    crash_loop(&mut cluster, 3, 4);
+    cluster.wait_until("most members are dead", |it| it.members_known_to(1) == 7);
+    cluster.wait_stable();
+    cluster.crash(2);
+    cluster.wait_until("the others serve", |it| it.set("other", "v").is_acked());
+    assert_eq!(cluster.get("k").as_deref(), Some("v"));
+}
+
+#[test]
+fn the_dead_members_of_a_crash_loop_are_removed() {
+    let builder = Cluster::builder(3).partitions(1).replace_after(15 * SECOND);
+    assert_repaired_after_crash_loop(builder.build(1));
+}
+
+#[test]
+fn a_recovered_controller_removes_the_dead_members_of_a_crash_loop() {
+    let builder = Cluster::builder(3).partitions(1).replace_after(15 * SECOND);
+    let mut cluster = builder.persistence(PersistenceMode::Always).build(2);
+    cluster.end_processes(&[1, 2], Outage::Kill);
+    [1, 2].into_iter().for_each(|node| cluster.restart(node));
+    cluster.wait_until("the controller is recovered", |it| it.nodes_at_generation(2).len() == 3);
+    cluster.wait_stable();
+    assert_repaired_after_crash_loop(cluster);
+}
