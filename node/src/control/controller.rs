@@ -203,9 +203,11 @@ fn held_groups(
 
 /// The other nodes of these that do not answer on their peer connection.
 fn disconnected(core: &ControlContext, nodes: &BTreeSet<NodeId>) -> BTreeSet<NodeId> {
-    let peers = &core.shared.peers;
-    let is_connected = |node| peers.is_connected(node) && !peers.is_unresponsive(node);
-    nodes.iter().copied().filter(|&it| it != core.shared.node && !is_connected(it)).collect()
+    nodes.iter().copied().filter(|&it| it != core.shared.node && !answers(core, it)).collect()
+}
+
+fn answers(core: &ControlContext, node: NodeId) -> bool {
+    core.shared.peers.is_connected(node) && !core.shared.peers.is_unresponsive(node)
 }
 
 fn is_connected(core: &ControlContext, node: NodeId) -> bool {
@@ -213,7 +215,15 @@ fn is_connected(core: &ControlContext, node: NodeId) -> bool {
 }
 
 fn standing(core: &ControlContext) -> Standing {
-    if controller_client::is_leader(core) { Standing::Leader } else { Standing::Follower }
+    if controller_client::is_leader(core) {
+        Standing::Leader
+    } else if controller_client::leader(core)
+        .is_some_and(|it| it != core.shared.node && answers(core, it))
+    {
+        Standing::Follower
+    } else {
+        Standing::Leaderless
+    }
 }
 
 /// Records the maps that the members have.

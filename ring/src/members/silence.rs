@@ -17,14 +17,22 @@ const SILENT_AFTER: Duration = Duration::from_secs(3);
 pub enum Standing {
     /// It leads the controller, and a quorum answers.
     Leader,
-    /// Another node leads.
+    /// Another node leads, and answers this one.
     Follower,
+    /// It reaches no leader, so it may be cut off itself.
+    Leaderless,
 }
 
-/// The silence of each member.
+/// The silence of each member. Every node adds it up, and only contact resets it: otherwise, frequent elections would keep a dead
+/// member for ever.
+///
+/// Time counts only while the observer runs and has a leader. Otherwise, the last node to reconnect after an outage of the network
+/// would be removed at once.
 #[derive(Clone, Debug, Default)]
 pub struct Silence {
     times: BTreeMap<NodeId, Duration>,
+    /// The time for which the observer has led without a suspension. At first, its contacts may be out of date.
+    led_for: Option<Duration>,
 }
 
 impl Silence {
@@ -36,9 +44,10 @@ impl Silence {
         elapsed: Duration,
         is_seen: impl Fn(NodeId) -> bool,
     ) {
-        if standing != Standing::Leader || elapsed > GAP_MAX {
-            self.times.clear();
-        }
+        let counts = standing != Standing::Leaderless && elapsed <= GAP_MAX;
+        let elapsed = if counts { elapsed } else { Duration::ZERO };
+        let led_for = self.led_for.filter(|_| counts).map_or(Duration::ZERO, |it| it + elapsed);
+        self.led_for = (standing == Standing::Leader).then_some(led_for);
         let unseen = map.members.keys().copied().filter(|&node| !is_seen(node));
         let time = |node| self.times.get(&node).map_or(Duration::ZERO, |&time| time + elapsed);
         self.times = unseen.map(|node| (node, time(node))).collect();
@@ -57,6 +66,9 @@ impl Silence {
     }
 
     fn lasting(&self, time_min: Duration) -> BTreeSet<NodeId> {
+        if self.led_for < Some(time_min.min(SILENT_AFTER)) {
+            return BTreeSet::new();
+        }
         self.times.iter().filter(|(_, time)| **time >= time_min).map(|(&node, _)| node).collect()
     }
 }

@@ -60,6 +60,27 @@ fn a_suspension_of_the_observer_is_no_silence() {
 }
 
 #[test]
+fn silence_adds_up_under_all_leaders_but_not_without_one() {
+    let mut silence = Silence::default();
+    miss(&mut silence, Standing::Leader, 10);
+    miss(&mut silence, Standing::Follower, 10);
+    miss(&mut silence, Standing::Leaderless, 100);
+    assert!(!miss(&mut silence, Standing::Leader, 10));
+    assert!(miss(&mut silence, Standing::Leader, 1));
+}
+
+#[test]
+fn a_new_or_resumed_leader_first_waits_for_contacts() {
+    let mut silence = Silence::default();
+    assert!(!miss(&mut silence, Standing::Follower, 100));
+    assert!(!miss(&mut silence, Standing::Leader, 3));
+    assert!(miss(&mut silence, Standing::Leader, 1));
+    silence.observe(&cluster_map(1, 1), Standing::Leader, 2 * SECOND, |_| false);
+    assert!(!miss(&mut silence, Standing::Leader, 2));
+    assert!(miss(&mut silence, Standing::Leader, 1));
+}
+
+#[test]
 fn a_leaving_node_outstays_its_timeout_only_for_a_group_that_needs_it() {
     let mut map = cluster_map(3, 1);
     apply_change(&mut map, MapChange::MarkLeaving { node: node(1) });

@@ -44,3 +44,27 @@ fn a_recovered_controller_removes_the_dead_members_of_a_crash_loop() {
     cluster.wait_stable();
     assert_repaired_after_crash_loop(cluster);
 }
+
+#[test]
+fn a_dead_member_is_removed_while_the_leader_keeps_changing() {
+    let mut cluster = Cluster::builder(4).partitions(1).replace_after(15 * SECOND).build(3);
+    cluster.crash(4);
+    for _ in 0..4 {
+        cluster.wait(7 * SECOND);
+        let leader = cluster.controller_leader();
+        cluster.freeze(&[leader], 2 * SECOND);
+    }
+    assert_eq!(cluster.members_known_to(1), 3, "{Liveness} the dead member stays");
+}
+
+#[test]
+fn the_last_node_to_reconnect_after_a_long_outage_stays() {
+    let mut cluster = Cluster::builder(3).partitions(1).replace_after(15 * SECOND).build(4);
+    [1, 2].into_iter().for_each(|node| cluster.isolate(node));
+    cluster.wait(25 * SECOND);
+    cluster.heal();
+    cluster.isolate(3);
+    cluster.wait_until("two nodes serve", |it| it.set("k", "v").is_acked());
+    cluster.wait(6 * SECOND);
+    assert_eq!(cluster.members_known_to(1), 3);
+}
