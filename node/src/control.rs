@@ -12,6 +12,7 @@ pub(crate) mod conf_record;
 pub(crate) mod context;
 pub(crate) mod controller;
 pub(crate) mod controller_client;
+pub(crate) mod disk_probes;
 pub(crate) mod failed_replicas;
 pub(crate) mod forks;
 pub(crate) mod founders;

@@ -42,7 +42,7 @@ pub use members::{
 pub use persistence::{ColdStart, Persistence, PersistenceMode};
 pub use plan::{
     FormerPlace, FormerPlaces, LeaderReport, LeaderReports, MemberMemory, Observed, Preview,
-    controller_voters_count, known_to_all, plan, preview,
+    ProbedDisk, controller_voters_count, known_to_all, plan, preview, surplus_holders,
 };
 pub use preference::{RingPoint, ring_points, ring_position};
 pub use reconfiguration::{GroupView, MembershipStep, Successors, next_step};

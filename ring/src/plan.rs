@@ -36,7 +36,7 @@ pub use overcommit::MemberMemory;
 #[cfg(any(test, fuzzing))]
 pub(crate) use preview::settled_report;
 pub use preview::{Preview, preview};
-pub use replica_count::controller_voters_count;
+pub use replica_count::{ProbedDisk, controller_voters_count, surplus_holders};
 #[cfg(test)]
 mod tests;
 
@@ -95,6 +95,8 @@ pub struct Observed {
     pub slow_for_long: BTreeSet<NodeId>,
     /// Members whose disks fail or hang. A new replica there would never vote.
     pub failed_disks: BTreeSet<NodeId>,
+    /// The results of a recent probe of the disks. See [`surplus_holders`].
+    pub probed_disks: BTreeMap<NodeId, ProbedDisk>,
     /// Free memory in bytes, of the members that do not evict keys.
     pub free_bytes: BTreeMap<NodeId, u64>,
     /// `maxmemory` of the members that evict keys. Only their protected databases must fit.

@@ -124,6 +124,8 @@ pub enum Feature {
     Sources,
     /// The comparison of two nodes' `--join`, and its note in a data folder.
     JoinLists,
+    /// Requests for a sync and the free space, before surplus replicas are dropped.
+    DiskProbes,
 }
 
 impl Feature {
@@ -163,7 +165,7 @@ impl Feature {
             | Self::FollowerCounts
             | Self::RowWrites
             | Self::SizedBlocks => ClusterVersion(5),
-            Self::Sources | Self::JoinLists => ClusterVersion(6),
+            Self::Sources | Self::JoinLists | Self::DiskProbes => ClusterVersion(6),
         }
     }
 
@@ -199,6 +201,7 @@ impl Feature {
             Self::SharedPolicy => "a policy for all members",
             Self::SizedBlocks => "trimming in blocks of limited size",
             Self::ForwardedHits => "the hits of forwarded reads",
+            Self::DiskProbes => "a probe of a disk",
             Self::FollowerCounts => "a wait for followers",
             Self::RowWrites => "HOARD.WRITE, or a pending update or initial value",
             Self::Sources => "the source of a recovery",

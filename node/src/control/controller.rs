@@ -21,6 +21,7 @@ use tracing::{info, warn};
 
 use crate::control::context::ControlContext;
 use crate::control::controller_client;
+use crate::control::disk_probes::DiskProbes;
 use crate::control::forks;
 use crate::control::health;
 use crate::control::links;
@@ -146,7 +147,7 @@ impl LeaderReportStore {
 /// Runs planning rounds while this node leads the controller.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
     let mut contacts = Contacts { silence: Silence::default(), observed_at: Instant::now() };
-    let mut faults = FaultTimes::default();
+    let mut faults = Faults::default();
     let mut maps = core.shared.cluster_map.subscribe();
     loop {
         tokio::select! {
@@ -154,6 +155,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             () = core.shared.shutdown.cancelled() => return,
             changed = maps.changed() => if changed.is_err() { return },
             () = core.leader_reports.changed.notified() => {}
+            () = faults.disks.wait() => {}
             () = core.shared.tick(interval(&core, PLAN_INTERVAL)) => {}
         }
         if let Some(map) = core.shared.cluster_map.newest() {
@@ -161,7 +163,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             contacts.observe(&core, &map);
         }
         if !controller_client::is_leader(&core) {
-            faults = FaultTimes::default();
+            faults = Faults::default();
             continue;
         }
         run_planning_round(&core, &mut contacts, &mut faults).await;
@@ -240,7 +242,7 @@ fn record_epochs(core: &ControlContext, map: &ClusterMap, view: &View) {
 async fn run_planning_round(
     core: &Arc<ControlContext>,
     contacts: &mut Contacts,
-    faults: &mut FaultTimes,
+    faults: &mut Faults,
 ) {
     let _turn = core.placement_turn.acquire().await;
     let view = Arc::clone(&core.partitions.views.borrow());
@@ -273,6 +275,7 @@ async fn run_planning_round(
             slow: health::members_slow_for(core, health::REASSIGN_AFTER),
             slow_for_long: health::members_slow_for(core, health::RELIEVE_AFTER),
             failed_disks,
+            probed_disks: faults.disks.results(&map),
             free_bytes: capacity::free_bytes_by_node(&view),
             eviction_limits: capacity::eviction_limits(&view),
             memory: capacity::memory_by_node(&view),
@@ -288,6 +291,9 @@ async fn run_planning_round(
         let planned = || plan(&map, &reports, &observed).filter(|_| sees_majority);
         let change = removal(core, &map, &reports, &observed.overdue).or_else(planned);
         let Some(change) = change else { return };
+        if faults.disks.postpones(core, &map, &observed, &change) {
+            return;
+        }
         info!(?change, "proposing a change of the cluster map");
         match controller_client::propose(core, &change).await {
             Ok(Ok(_)) => {}
@@ -323,9 +329,10 @@ fn removal(
     member_change(map, reports, MemberEvent::Silence { overdue, disconnected, ended })
 }
 
-/// The start of faults, as far as this node has seen them in its present leadership.
+/// The faults that this node has seen in its present leadership.
 #[derive(Default)]
-struct FaultTimes {
+struct Faults {
+    disks: DiskProbes,
     /// The time since when each recovered partition with a leader has waited for members.
     held_since: BTreeMap<GroupId, Instant>,
     /// The time since when each member has been unable to take a copy.

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::bootstrap::Phase;
+use super::disk_probes::ProbeResponse;
 use super::forks::Ancestry;
 use super::messages::*;
 use super::metadata::MetadataError;
@@ -133,6 +134,13 @@ impl Recorded {
             assert_eq!(self.get::<InspectRequest>(name), request);
         }
     }
+}
+
+#[test]
+fn responses_to_a_probe_are_those_of_version_6() {
+    let mut recorded = Recorded(Transcript::open("0.1.5/disk-probe.txt"), Variants::default());
+    assert!(recorded.get::<ProbeResponse>("room").has_room);
+    assert!(!recorded.get::<ProbeResponse>("nearly full").has_room);
 }
 
 #[test]

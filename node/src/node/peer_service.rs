@@ -10,6 +10,7 @@ use crate::admin::inspect;
 use crate::control::clock_sync;
 use crate::control::controller;
 use crate::control::controller_client;
+use crate::control::disk_probes::{self, ProbeRequest};
 use crate::control::failed_replicas;
 use crate::control::forks;
 use crate::control::join_requests;
@@ -172,6 +173,11 @@ impl PeerService {
             }
             RequestKind::Disk => request
                 .answer_later(tasks, |it| async move { persistence::execute(&core, it).await }),
+            RequestKind::ProbeDisk => {
+                request.handle_later(tasks, |ProbeRequest, reply| async move {
+                    reply.respond(disk_probes::handle_request(&core.control).await);
+                })
+            }
             RequestKind::RecoverController => request.answer(|RecoverControllerRequest| {
                 core.control.recovery.recovery_requested.notify_one();
             }),

@@ -50,10 +50,7 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
                 folder.set_time_ceiling(time_ceiling_ms(&core));
             }
             copies::delete_superseded(&core, &map);
-            let routing = core.routing.load();
-            let largest = routing.all_local().map(|it| it.store.lock().expanded_bytes()).max();
-            drop(routing);
-            let _retried = folder.maintain(largest.filter(|_| is_on).unwrap_or(0)).await;
+            let _retried = folder.maintain(if is_on { replica_bytes_max(&core) } else { 0 }).await;
         }
         tokio::select! {
             biased;
@@ -190,6 +187,11 @@ pub(crate) fn has_failed_disk(core: &PartitionContext) -> bool {
     statistics.is_failing
         || statistics.stalled_for.is_some()
         || core.replicas.all().iter().any(fails)
+}
+
+/// The size of the largest replica on this node, which a new file of it may need.
+pub(crate) fn replica_bytes_max(core: &PartitionContext) -> u64 {
+    core.routing.load().all_local().map(|it| it.store.lock().expanded_bytes()).max().unwrap_or(0)
 }
 
 /// The state of persistence on this node.

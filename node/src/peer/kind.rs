@@ -111,6 +111,8 @@ request_kinds! {
     Export = 0x48,
     /// Starts or polls a save, or asks how far logs are on disk or at followers.
     Disk = 0x49,
+    /// Requests a sync of the data folder, and whether it has room.
+    ProbeDisk = 0x3c,
     /// Polls or closes the stream of invalidations for the sender's tracking clients.
     Tracking = 0x4a,
     /// Redirects the invalidations of a tracking client to a connection of the target.

@@ -467,6 +467,22 @@ impl Folder {
         .await
     }
 
+    /// As [`Self::save`], but writes and syncs even if nothing has changed. Returns true if the disk has room for a new file of
+    /// this size.
+    ///
+    /// # Errors
+    /// As [`Self::save`].
+    pub async fn probe(self: &Arc<Self>, needed_bytes: u64) -> Result<bool, FileError> {
+        self.change(move |this| {
+            *this.saved.lock() = None;
+            this.write_node_file()?;
+            Ok(this
+                .measure_space()
+                .is_none_or(|it| it.free_bytes >= needed_bytes + reserve_bytes(it)))
+        })
+        .await
+    }
+
     /// Updates the size of the file system in the statistics. Blocks.
     pub(super) fn measure_space(&self) -> Option<DiskSpace> {
         let space = self.disk.space().ok().filter(|it| it.total_bytes > 0);

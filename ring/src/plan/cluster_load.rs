@@ -7,7 +7,7 @@ use super::shares::Shares;
 use crate::preference::{Rank, Ring};
 use crate::{
     ClusterMap, GroupId, LeaderReport, LeaderReports, MapChange, MemberState, NodeId, Observed,
-    PartitionCount, Placement, Weight,
+    PartitionCount, Placement, ProbedDisk, Weight,
 };
 
 /// Maximum number of groups that move at the same time for zones or balance. Each move transfers a whole
@@ -123,7 +123,14 @@ impl<'a> ClusterLoad<'a> {
             || matches!(group, GroupId::Partition(id) if !self.cluster_map.is_open(id.database()));
         let is_unreachable = self.is_out_of_reach(group, node)
             || self.observed.disconnected.contains(&node) && is_new();
-        !is_unreachable && !self.observed.failed_disks.contains(&node)
+        !is_unreachable
+            && !self.observed.failed_disks.contains(&node)
+            && !self.has_disk(node, ProbedDisk::Unsynced)
+    }
+
+    /// Returns true if a recent probe of the node's disk had this result.
+    pub(super) fn has_disk(&self, node: NodeId, result: ProbedDisk) -> bool {
+        self.observed.probed_disks.get(&node) == Some(&result)
     }
 
     /// The size of a group. A new leader of the controller has no reports yet, and an open partition may have any size.

@@ -4,7 +4,35 @@ use std::collections::BTreeSet;
 
 use super::cluster_load::ClusterLoad;
 use super::overcommit::Fit;
-use crate::{GroupId, MapChange, NodeId, Observed, Placement, REPLICAS_MAX};
+use crate::{
+    ClusterMap, GroupId, MapChange, MemberState, NodeId, Observed, Placement, REPLICAS_MAX,
+};
+
+/// The result of a request to a member to sync its disk now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProbedDisk {
+    /// It has synced, and has room.
+    Working,
+    /// It has synced, but lacks room for a new file of its largest replica.
+    NearlyFull,
+    /// It has not synced in time.
+    Unsynced,
+}
+
+/// If a planned change drops a surplus replica of a partition: the nodes among which it has chosen. Their disks must be
+/// [probed](Observed::probed_disks) first, because gossip shows a disk that hangs only after seconds.
+#[must_use]
+pub fn surplus_holders(map: &ClusterMap, change: &MapChange) -> Option<BTreeSet<NodeId>> {
+    let MapChange::SetPlacement { group: group @ GroupId::Partition(_), nodes, .. } = change else {
+        return None;
+    };
+    let holders = BTreeSet::from_iter(map.placement(*group)?.nodes());
+    let stays = |node| map.members.get(node).is_some_and(|it| it.state == MemberState::Active);
+    let is_surplus = nodes.len() < holders.len()
+        && nodes.iter().all(|it| holders.contains(it))
+        && holders.iter().all(stays);
+    is_surplus.then_some(holders)
+}
 
 /// Adds missing replicas, and moves replicas away from leaving nodes.
 pub(super) fn restore_replicas(load: &ClusterLoad<'_>) -> Option<MapChange> {
@@ -40,7 +68,7 @@ pub(super) fn replace_unreachable(load: &ClusterLoad<'_>) -> Option<MapChange> {
     })
 }
 
-/// Removes surplus replicas, first those without a working disk or without the data. Not while one of them is on an
+/// Removes surplus replicas, first those without a working disk, the data, or free space. Not while one of them is on an
 /// unresponsive node: the others may then be needed. Nor from a partition without a leader: it may need a recovery, or
 /// be starting after one.
 pub(super) fn remove_surplus_replica(load: &ClusterLoad<'_>) -> Option<MapChange> {
@@ -60,7 +88,12 @@ pub(super) fn remove_surplus_replica(load: &ClusterLoad<'_>) -> Option<MapChange
         }
         let leader = placement.leader_node().or_else(|| load.reported_leader(group));
         let surplus = placement.nodes().max_by_key(|&node| {
-            let defects = (failed_disks.contains(&node), load.lacks_replica(group, node));
+            let defects = (
+                failed_disks.contains(&node),
+                load.has_disk(node, ProbedDisk::Unsynced),
+                load.lacks_replica(group, node),
+                load.has_disk(node, ProbedDisk::NearlyFull),
+            );
             let zone_count = load.count_in_zone(&nodes, load.zone(node));
             let cost = (load.is_slow(node), load.load(group, node), load.rank(group, node));
             (defects, leader != Some(node), zone_count, cost)

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::{ClusterVersion, PersistenceMode};
-use scatterhoard_sim::{Cluster, CommandResult, Outage, Port};
+use scatterhoard_sim::{Cluster, CommandResult, DiskFault, Outage, Port};
 use scatterhoard_store::Policy;
 
 const MS: Duration = Duration::from_millis(1);
@@ -101,6 +102,28 @@ fn a_start_from_folders_during_a_change_keeps_the_writes_and_the_numbers() {
             assert_all(&mut cluster, "during");
             cluster.wait_for_old_files_deleted();
         }
+    }
+}
+
+#[test]
+fn the_only_copy_does_not_stay_on_a_disk_that_has_just_hung_or_filled_up() {
+    for hangs in [true, false] {
+        let builder = Cluster::builder(3).partitions(1).persistence(PersistenceMode::EverySecond);
+        let mut cluster = builder.build(5808);
+        write_all(&mut cluster, &"v".repeat(30_000));
+        cluster.wait(2 * SECOND);
+        let leader = cluster.leader_of("a");
+        match hangs {
+            true => cluster.disk(leader).fail(DiskFault::Stalled),
+            false => cluster.disk(leader).set_free_bytes(60_000),
+        }
+        cluster.set_replicas(leader % 3 + 1, 1, 1).unwrap();
+        cluster.wait_until("one voter is left", |it| {
+            it.voters_of("a").iter().any(|(_, voters)| voters.len() == 1)
+        });
+        assert_ne!(cluster.leader_of("a"), leader, "{Durability} hangs: {hangs}");
+        assert_all(&mut cluster, &"v".repeat(30_000));
+        write_all(&mut cluster, "after");
     }
 }
 

@@ -1,11 +1,12 @@
 //! Changes of the number of replicas, and of the minimum.
 
 use super::driver::Driver;
+use crate::ProbedDisk::{NearlyFull, Unsynced, Working};
 use crate::fixture::{
     FakeCluster, apply_change, cluster_map, latest, node, node_numbers, partition, set_placement,
     set_replicas,
 };
-use crate::{MapChange, Observed, PartitionCount, plan};
+use crate::{MapChange, Observed, PartitionCount, plan, surplus_holders};
 
 fn set(cluster: &mut FakeCluster, replicas: u8, min: u8) {
     cluster.apply_change(set_replicas(&cluster.cluster_map, replicas, min));
@@ -75,6 +76,23 @@ fn the_replica_that_stays_has_the_data_and_a_working_disk() {
     let report = cluster.reports.get_mut(&partition(0)).unwrap();
     (report.leader, report.voters) = (voter, [voter].into());
     assert_eq!(remaining(&cluster, |_| {}), [2]);
+}
+
+#[test]
+fn a_probe_of_the_disks_orders_the_surplus_replicas_and_keeps_none() {
+    let mut cluster = three_replicas();
+    set(&mut cluster, 1, 1);
+    let holders = surplus_holders(&cluster.cluster_map, &cluster.plan().unwrap());
+    assert_eq!(holders, Some([1, 2, 3].map(node).into()));
+    for (disks, kept) in [
+        ([NearlyFull, Unsynced, Working], 3),
+        ([Unsynced, NearlyFull, Unsynced], 2),
+        ([Unsynced; 3], 1),
+        ([NearlyFull; 3], 1),
+    ] {
+        let probe = |it: &mut Observed| it.probed_disks = (1..).map(node).zip(disks).collect();
+        assert_eq!(remaining(&cluster, probe), [kept], "{disks:?}");
+    }
 }
 
 #[test]
