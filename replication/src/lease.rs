@@ -5,9 +5,10 @@
 //! That depends on these properties of openraft. Check them in its source before each update:
 //!
 //! 1. A follower rejects candidates for `election_timeout_max` after each message of its leader, and a leader for as long after
-//!    a quorum has acknowledged one (`Engine::handle_vote_req`). There are two exceptions:
+//!    a quorum has acknowledged one (`Engine::handle_vote_req`). There are three exceptions:
 //!    - That leader has sent a transfer. `network.rs` first [revokes](AtomicLease::revoke_term) the lease of its term.
 //!    - That leader is the candidate. It campaigns only after a failed transfer, or with a pre-vote.
+//!    - That leader has adopted a higher vote from a response. `log.rs` revokes the lease of its term when it saves the vote.
 //! 2. `last_quorum_acked` is never later than the send time of a message that a quorum has accepted
 //!    (`InflightAppendQueue`, `HeartbeatWorker`). Conflicts and late responses count, too.
 //! 3. A new leader appends an entry at once, so a candidate with an older log cannot replace it after it has served a read.
@@ -16,6 +17,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Microseconds since the creation of the lease word; 48 bits suffice for nine years.
@@ -30,8 +32,9 @@ const DEADLINE_MASK: u64 = (1 << DEADLINE_BITS) - 1;
 pub(crate) struct AtomicLease {
     origin: Instant,
     word: AtomicU64,
-    /// No lease is granted in this term or an earlier one, because leadership was or is being transferred.
-    revoked_term: AtomicU64,
+    /// No lease is granted in this term or an earlier one, because its leadership has ended or is being transferred. Locked
+    /// during a grant, so that a late one is not visible even for a moment.
+    revoked_term: Mutex<u64>,
 }
 
 /// A copy of the lease at one moment. It is valid only if [`crate::RaftReplica::is_lease_valid`] confirms it
@@ -50,7 +53,7 @@ impl LeaderLease {
 impl AtomicLease {
     /// Creates the word without a lease.
     pub(crate) fn new(now: Instant) -> Self {
-        Self { origin: now, word: AtomicU64::new(0), revoked_term: AtomicU64::new(0) }
+        Self { origin: now, word: AtomicU64::new(0), revoked_term: Mutex::new(0) }
     }
 
     /// Grants or renews the lease for a term until a deadline.
@@ -71,13 +74,14 @@ impl AtomicLease {
 
     /// Revokes the lease for the rest of this term, so that the next leader need not wait for it to expire.
     pub(crate) fn revoke_term(&self, term: u64) {
-        self.revoked_term.fetch_max(term, Ordering::SeqCst);
+        let mut revoked_term = self.revoked_term.lock();
+        *revoked_term = term.max(*revoked_term);
         self.revoke();
     }
 
     /// Returns true if no more leases may be granted in this term.
     pub(crate) fn is_term_revoked(&self, term: u64) -> bool {
-        self.revoked_term.load(Ordering::SeqCst) >= term
+        *self.revoked_term.lock() >= term
     }
 
     /// The current lease; `None` if there is none or it has expired at `now`.
@@ -101,7 +105,10 @@ impl AtomicLease {
 
     fn store(&self, term: u64, micros: u64) {
         assert!(term > 0, "only an elected leader gets a lease");
-        self.word.store(term << DEADLINE_BITS | micros.min(DEADLINE_MASK), Ordering::SeqCst);
+        let revoked_term = self.revoked_term.lock();
+        if term > *revoked_term {
+            self.word.store(term << DEADLINE_BITS | micros.min(DEADLINE_MASK), Ordering::SeqCst);
+        }
     }
 
     fn micros(&self, at: Instant) -> u64 {
@@ -162,6 +169,16 @@ mod tests {
         let lease = word.current(t0).expect("granted");
         word.grant(7, t0 + 300 * MS);
         assert!(word.is_valid(lease, t0 + 20 * MS));
+    }
+
+    #[test]
+    fn a_late_grant_in_a_revoked_term_has_no_effect() {
+        let (word, t0) = start();
+        word.revoke_term(7);
+        word.grant(7, t0 + 300 * MS);
+        assert_eq!(word.current(t0), None);
+        word.grant(8, t0 + 300 * MS);
+        assert!(word.current(t0).is_some());
     }
 
     #[test]

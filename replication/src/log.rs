@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use crate::copy::Interrupted;
 use crate::copy::tap::{Tap, Taps};
+use crate::lease::AtomicLease;
 use crate::raft::{LogEntry, LogId, Membership, Payload, Types, Vote};
 use crate::replica::position;
 
@@ -45,6 +46,8 @@ struct Inner {
     entries: VecDeque<LogEntry>,
     purged: Option<LogId>,
     vote: Option<Vote>,
+    /// The local replica and its lease, which ends with its vote for itself.
+    lease: Option<(ReplicaId, Arc<AtomicLease>)>,
     bytes: usize,
     /// Tasks that wait for new entries.
     append_waiters: Vec<Waker>,
@@ -81,8 +84,13 @@ pub(crate) struct LogSize {
 
 impl Log {
     /// An empty log whose first entry follows this one.
-    pub(crate) fn starting_after(purged: Option<LogId>) -> Self {
-        Self(Arc::new(Mutex::new(Inner { purged, ..Inner::default() })), Arc::default())
+    pub(crate) fn starting_after(
+        purged: Option<LogId>,
+        replica: ReplicaId,
+        lease: Arc<AtomicLease>,
+    ) -> Self {
+        let lease = Some((replica, lease));
+        Self(Arc::new(Mutex::new(Inner { purged, lease, ..Inner::default() })), Arc::default())
     }
 
     pub(crate) fn size(&self) -> LogSize {
@@ -381,7 +389,14 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        self.0.lock().vote = Some(*vote);
+        let mut inner = self.0.lock();
+        // This replica may help to elect another one before its own task sees the metrics. The term may stay the same.
+        if let Some(old) = inner.vote.replace(*vote).filter(|it| it.leader_id != vote.leader_id)
+            && let Some((replica, lease)) = &inner.lease
+            && old.leader_id.node_id == *replica
+        {
+            lease.revoke_term(old.leader_id.term);
+        }
         Ok(())
     }
 

@@ -228,8 +228,9 @@ impl RaftReplica {
         stop_token: CancellationToken,
     ) -> Arc<Self> {
         let initial = origin.map(reshape::initial_state);
-        let log = Log::starting_after(initial.as_ref().and_then(|meta| meta.last_log_id));
         let lease = Arc::new(AtomicLease::new(Instant::now()));
+        let purged = initial.as_ref().and_then(|meta| meta.last_log_id);
+        let log = Log::starting_after(purged, spec.replica, Arc::clone(&lease));
         let health = LeaderHealth::new(unfit_nodes, Instant::now());
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
         let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine), initial);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use scatterhoard_check::history::{Action, Answer};
 use scatterhoard_check::linear;
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_sim::{Cluster, CommandResult, Port};
+use scatterhoard_sim::{Cluster, CommandResult, Port, Traffic};
 
 use super::databases::{connect, leader_of, send};
 
@@ -74,6 +74,22 @@ fn a_leader_that_misses_the_end_of_its_transfer_returns_no_stale_value() {
     assert_eq!(cluster.wait_for_hand_over(60 * SECOND), Some(leader));
     cluster.hold_tasks_at(leader, Failpoint::BeforeLeaseRenewal);
     overwrite(&mut cluster, leader, "new");
+    assert_ne!(cluster.send_command(&reader, "GET k"), "old");
+}
+
+#[test]
+fn a_leader_that_has_saved_a_higher_vote_returns_no_stale_value() {
+    let mut cluster = Cluster::builder(3).partitions(1).build(36);
+    cluster.set("k", "old").acked();
+    let leader = cluster.leader_of("k");
+    let reader = connect(&mut cluster, leader, 0);
+    // Neither its own task nor the time ends the lease, and no gossip names the next leader.
+    cluster.hold_tasks_at(leader, Failpoint::BeforeLeaseRenewal);
+    cluster.set_clock_rate(leader, 0.01);
+    cluster.block(Traffic::Udp, &[1, 2, 3], &[leader]);
+    cluster.wait(2 * SECOND);
+    overwrite(&mut cluster, leader, "new");
+    cluster.set_clock_rate(leader, 1.0);
     assert_ne!(cluster.send_command(&reader, "GET k"), "old");
 }
 
