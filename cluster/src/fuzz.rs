@@ -158,6 +158,7 @@ fn run_handshake(
         build: "0.1.0".to_owned(),
         timers: "t".to_owned(),
         offers: secret.map(|_| OFFER_TLS),
+        cluster_name: None,
     };
     let written = Arc::new(Mutex::new(Vec::new()));
     let script = ScriptedPeer { rest: sent.to_vec(), piece_bytes, written: Arc::clone(&written) };

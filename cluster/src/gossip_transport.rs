@@ -1,5 +1,8 @@
 //! Gossip transport: sends and receives chitchat's messages as sealed datagrams. Received messages are
 //! authenticated and validated before chitchat gets them.
+//!
+//! The hash of the cluster name follows the first message of an exchange, where releases up to 0.1.4 ignore it. Copies of data
+//! folders may have the id and the secret of their original, and know its addresses.
 
 use std::future::Future;
 use std::io;
@@ -9,13 +12,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use chitchat::transport::{Socket, Transport};
-use chitchat::{Chitchat, ChitchatId, ChitchatMessage, Serializable};
+use chitchat::{Chitchat, ChitchatId, ChitchatMessage, NodeState, Serializable};
 use parking_lot::Mutex;
 use tracing::{debug, warn};
 
 use crate::Datagrams;
 use crate::gossip_tunnel::{ReplyPath, Tunnel};
-use crate::gossip_validation::{PROCESSES_COUNT_MAX, decode, is_empty_ack, validate};
+use crate::gossip_validation::{PROCESSES_COUNT_MAX, Receiver, decode, is_empty_ack, validate};
+use crate::handshake::{NAMES_DIFFER, names_differ};
 use crate::log_limiter::LogLimiter;
 use crate::seal::{Encryptor, Seal};
 
@@ -116,6 +120,10 @@ impl Socket for GossipSocket {
             if is_empty_ack(&self.plain) {
                 return Ok(());
             }
+            let is_first = matches!(message, ChitchatMessage::Syn { .. });
+            if is_first && let Some(name) = self.tunnel.cluster_name() {
+                self.plain.extend_from_slice(&name);
+            }
             match self.encryption.as_mut().filter(|it| (it.is_allowed)()) {
                 Some(encryption) => encryption.encryptor.seal(&self.plain, &mut self.sealed),
                 None => self.seal.seal(&self.plain, &mut self.sealed),
@@ -129,7 +137,7 @@ impl Socket for GossipSocket {
                 }
                 return Ok(());
             }
-            if matches!(message, ChitchatMessage::Syn { .. }) {
+            if is_first {
                 self.tunnel.start_exchange(to, &self.sealed);
             } else if let Some(path) = self.reply_path.take() {
                 self.tunnel.reply(path, &self.sealed);
@@ -189,16 +197,25 @@ impl GossipSocket {
     async fn decode(&self, bytes: usize) -> Result<ChitchatMessage, String> {
         let datagram = self.received.get(..bytes).ok_or("datagram too long")?;
         let payload = self.seal.open(datagram).map_err(|error| error.to_string())?;
-        let ids = validate(&payload, &self.own_id).map_err(|error| error.to_string())?;
-        if let Some(chitchat) = self.chitchat.get() {
-            let chitchat = chitchat.lock().await;
+        let chitchat = match self.chitchat.get() {
+            Some(chitchat) => Some(chitchat.lock().await),
+            None => None,
+        };
+        let state = chitchat.as_ref().and_then(|it| it.node_state(&self.own_id));
+        let own = Receiver { id: &self.own_id, version: state.map_or(0, NodeState::max_version) };
+        let ids = validate(&payload, own).map_err(|error| error.to_string())?;
+        if let Some(chitchat) = chitchat {
             let known = chitchat.node_states();
             let new = ids.iter().filter(|id| !known.contains_key(id)).count();
             if known.len() + new > PROCESSES_COUNT_MAX {
                 return Err("too many node processes in gossip".to_owned());
             }
         }
-        decode(&payload).map_err(|error| error.to_string())
+        let (message, rest) = decode(&payload).map_err(|error| error.to_string())?;
+        if names_differ(self.tunnel.cluster_name(), rest.first_chunk().copied()) {
+            return Err(NAMES_DIFFER.to_owned());
+        }
+        Ok(message)
     }
 
     fn warn(&self, from: SocketAddr, reason: &str) {

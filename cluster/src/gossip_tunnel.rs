@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::handshake::NameHash;
 use crate::{ConnectionClass, Peers, Responder, Target};
 
 /// Time without an answer over UDP after which the tunnel is used. The failure detector waits four times as long.
@@ -100,6 +101,10 @@ impl Tunnel {
     pub(crate) fn new(config: Option<TunnelConfig>) -> (Self, mpsc::Sender<Tunneled>) {
         let (sender, requests) = mpsc::channel(QUEUE_COUNT_MAX);
         (Self { config, losses: Arc::default(), requests, responses: JoinSet::new() }, sender)
+    }
+
+    pub(crate) fn cluster_name(&self) -> Option<NameHash> {
+        self.config.as_ref()?.peers.cluster_name()
     }
 
     /// Repeats the first datagram of an exchange over the peer connection, if UDP seems to fail.

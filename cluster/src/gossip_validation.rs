@@ -57,10 +57,18 @@ impl From<bytes::TryGetError> for InvalidGossip {
     }
 }
 
+/// The node that has received a message.
+#[derive(Clone, Copy)]
+pub(crate) struct Receiver<'a> {
+    pub(crate) id: &'a ChitchatId,
+    /// The version of its own state. A reply to an older digest may repeat that state, which chitchat ignores up to this version.
+    pub(crate) version: u64,
+}
+
 /// Validates a message for the node `own`. Returns the processes in its digest.
 pub(crate) fn validate(
     mut input: &[u8],
-    own: &ChitchatId,
+    own: Receiver<'_>,
 ) -> Result<Vec<ChitchatId>, InvalidGossip> {
     if input.try_get_u16_le()? != MAGIC || input.try_get_u8()? != VERSION {
         return Err(InvalidGossip::Kind);
@@ -81,16 +89,18 @@ pub(crate) fn validate(
     }
 }
 
-/// Decodes a valid message. chitchat clears a buffer of 64 KiB for each delta, but nearly all are empty.
-pub(crate) fn decode(mut message: &[u8]) -> anyhow::Result<ChitchatMessage> {
+/// Decodes a valid message, and returns the bytes after it.
+///
+/// chitchat clears a buffer of 64 KiB for each delta, but nearly all are empty.
+pub(crate) fn decode(mut message: &[u8]) -> anyhow::Result<(ChitchatMessage, &[u8])> {
     if let [_, _, _, SYN_ACK, rest @ ..] = message
         && let mut rest = rest
         && let digest = Deserializable::deserialize(&mut rest)?
         && rest == [END_OF_BLOCKS]
     {
-        return Ok(ChitchatMessage::SynAck { digest, delta: Default::default() });
+        return Ok((ChitchatMessage::SynAck { digest, delta: Default::default() }, &[]));
     }
-    ChitchatMessage::deserialize(&mut message)
+    Ok((ChitchatMessage::deserialize(&mut message)?, message))
 }
 
 /// Returns true for the last message of an exchange, if it has no news.
@@ -113,10 +123,11 @@ fn take_digest(input: &mut &[u8]) -> Result<Vec<ChitchatId>, InvalidGossip> {
     Ok(ids)
 }
 
-fn check_delta(input: &[u8], own: &ChitchatId) -> Result<(), InvalidGossip> {
+fn check_delta(input: &[u8], own: Receiver<'_>) -> Result<(), InvalidGossip> {
     let delta = unpack(input)?;
     let mut input = &delta[..];
     let (mut has_node, mut texts_count, mut version) = (false, 0, 0);
+    let (mut is_own, mut collected_version) = (false, 0);
     while !input.is_empty() {
         let tag = input.try_get_u8()?;
         if tag != 0 && !has_node {
@@ -125,10 +136,8 @@ fn check_delta(input: &[u8], own: &ChitchatId) -> Result<(), InvalidGossip> {
         match tag {
             // A node: the following entries belong to it.
             0 => {
-                if take_process_id(&mut input)? == *own {
-                    return Err(InvalidGossip::OwnState);
-                }
-                take_count(&mut input)?;
+                is_own = take_process_id(&mut input)? == *own.id;
+                collected_version = take_count(&mut input)?;
                 take_count(&mut input)?;
                 (has_node, texts_count, version) = (true, 0, 0);
             }
@@ -152,6 +161,9 @@ fn check_delta(input: &[u8], own: &ChitchatId) -> Result<(), InvalidGossip> {
                 version = next;
             }
             _ => return Err(InvalidGossip::Kind),
+        }
+        if is_own && version.max(collected_version) > own.version {
+            return Err(InvalidGossip::OwnState);
         }
     }
     Ok(())
@@ -230,6 +242,11 @@ mod tests {
         ChitchatId::new(format!("{number:016x}"), 1, SocketAddr::from(([127, 0, 0, 1], 1)))
     }
 
+    /// Validates for node 1, whose state has version 3.
+    fn validate(input: &[u8]) -> Result<Vec<ChitchatId>, InvalidGossip> {
+        super::validate(input, Receiver { id: &process_id(1), version: 3 })
+    }
+
     struct Delta(Vec<u8>);
 
     impl Delta {
@@ -269,20 +286,19 @@ mod tests {
     #[test]
     fn messages_of_chitchat_are_valid() {
         let delta = Delta::of(2).text("epoch", 1).text("leads", 5).message();
-        assert_eq!(validate(&delta, &process_id(1)), Ok(Vec::new()));
+        assert_eq!(validate(&delta), Ok(Vec::new()));
         let mut syn = vec![0x53, 0xb0, 0, 0, 1, 0];
         process_id(7).serialize(&mut syn);
         syn.extend_from_slice(&[1; 24]);
         "cluster".serialize(&mut syn);
-        assert_eq!(validate(&syn, &process_id(1)), Ok(vec![process_id(7)]));
+        assert_eq!(validate(&syn), Ok(vec![process_id(7)]));
     }
 
     #[test]
     fn messages_that_would_stop_chitchat_are_invalid() {
-        let check = |delta: Delta, error| {
-            assert_eq!(validate(&delta.message(), &process_id(1)), Err(error))
-        };
-        check(Delta::of(1).text("epoch", 1), InvalidGossip::OwnState);
+        let check = |delta: Delta, error| assert_eq!(validate(&delta.message()), Err(error));
+        check(Delta::of(1).text("epoch", 4), InvalidGossip::OwnState);
+        check(Delta::of(1).version(4), InvalidGossip::OwnState);
         check(Delta::of(2).text("epoch", 2).text("leads", 2), InvalidGossip::Number);
         check(Delta::of(2).text("epoch", 2).version(1), InvalidGossip::Number);
         check(Delta::of(2).text("epoch", u64::MAX), InvalidGossip::Number);
@@ -300,15 +316,15 @@ mod tests {
             message.extend_from_slice(&block);
         }
         assert!(message.len() < 4096);
-        assert_eq!(validate(&message, &process_id(1)), Err(InvalidGossip::Size));
+        assert_eq!(validate(&message), Err(InvalidGossip::Size));
     }
 
     proptest! {
         #[test]
         fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..500)) {
-            let _ = validate(&bytes, &process_id(1));
-            let _ = validate(&[&[0x53, 0xb0, 0, 1][..], &bytes].concat(), &process_id(1));
-            let _ = validate(&Delta(bytes).message(), &process_id(1));
+            let _ = validate(&bytes);
+            let _ = validate(&[&[0x53, 0xb0, 0, 1][..], &bytes].concat());
+            let _ = validate(&Delta(bytes).message());
         }
     }
 }

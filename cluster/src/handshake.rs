@@ -35,6 +35,7 @@ const REFUSAL_BYTES_MAX: usize = 512;
 const SECRETS_DIFFER: &str = "the secrets of the two nodes differ";
 const PASSWORDS_DIFFER: &str = "the passwords of the two nodes differ; with a redis.conf, nodes need the same \
                                 requirepass and users, or a --secret-file";
+pub(crate) const NAMES_DIFFER: &str = "the two nodes have different values of --cluster-name";
 const OTHER_CLUSTER: &str = "cluster ";
 const WELCOME: u8 = 0;
 const REFUSED: u8 = 1;
@@ -44,6 +45,14 @@ pub(crate) const OFFER_TLS: u8 = 1;
 
 /// The bit in [`Hello::offers`] of a node that connects only with those that have its password.
 pub(crate) const ASKS_PASSWORD: u8 = 2;
+
+/// The hash of a cluster name. Unlike the name, it has a fixed size.
+pub(crate) type NameHash = [u8; 32];
+
+/// Returns true if both nodes have a name, and these differ. A missing one matches any, so one rolling restart adds names.
+pub(crate) fn names_differ(one: Option<NameHash>, other: Option<NameHash>) -> bool {
+    one.zip(other).is_some_and(|(one, other)| one != other)
+}
 
 layout! {
     /// Data that one end sends about itself.
@@ -60,6 +69,8 @@ layout! {
         pub(crate) timers: String as ShortText,
         /// One bit for each capability of the connection. Unknown bits are ignored; release 0.1.0 ignores all.
         pub(crate) offers: Option<u8> as Trailing,
+        /// Needs `offers` before it. Releases up to 0.1.4 ignore it.
+        pub(crate) cluster_name: Option<NameHash> as Trailing,
     }
 
     /// The caller's request, before its hello.
@@ -229,6 +240,9 @@ fn rejection_reason(caller: &Hello, callee: &Hello) -> Option<String> {
             callee.cluster, caller.cluster
         ));
     }
+    if names_differ(caller.cluster_name, callee.cluster_name) {
+        return Some(NAMES_DIFFER.to_owned());
+    }
     match (caller.has_secret, callee.has_secret) {
         (true, true) | (false, false) => {}
         (true, false) => {
@@ -334,6 +348,7 @@ mod tests {
             build: "0.1.0".to_owned(),
             timers: String::new(),
             offers: None,
+            cluster_name: None,
         }
     }
 

@@ -5,7 +5,7 @@
 mod unix;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
@@ -109,18 +109,23 @@ pub trait Network: Send + Sync + 'static {
 
     /// The addresses of `host:port`, in the resolver's order.
     fn resolve<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
+
+    /// The local address from which packets to `to` would be sent, if it is known. Sends nothing.
+    fn source_for(&self, _to: SocketAddr) -> Option<IpAddr> {
+        None
+    }
 }
 
 pub use system::SystemNet;
 
 #[expect(clippy::disallowed_types, reason = "this abstraction wraps tokio's sockets")]
 mod system {
-    use socket2::{SockRef, TcpKeepalive};
+    use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
     use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 
     use super::{
-        Accepted, BACKLOG, BoxFuture, BoxStream, Datagrams, Duration, FutureExt, Listener, Network,
-        SocketAddr, io,
+        Accepted, BACKLOG, BoxFuture, BoxStream, Datagrams, Duration, FutureExt, IpAddr, Listener,
+        Network, SocketAddr, io,
     };
 
     /// The operating system's network.
@@ -182,6 +187,12 @@ mod system {
 
         fn resolve<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
             async move { Ok(tokio::net::lookup_host(host).await?.collect()) }.boxed()
+        }
+
+        fn source_for(&self, to: SocketAddr) -> Option<IpAddr> {
+            let socket = Socket::new(Domain::for_address(to), Type::DGRAM, None).ok()?;
+            socket.connect(&to.into()).ok()?;
+            Some(socket.local_addr().ok()?.as_socket()?.ip())
         }
     }
 

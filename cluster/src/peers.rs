@@ -16,7 +16,7 @@ use tracing::{debug, warn};
 use crate::auth::Role;
 use crate::connection::{KeepAlive, SizeLimits, run_connection};
 use crate::connection_limit::{Admission, ConnectionLimit};
-use crate::handshake::{self, HandshakeError, Hello};
+use crate::handshake::{self, HandshakeError, Hello, NameHash};
 use crate::inbound::{Inbound, InboundHandler};
 use crate::outbound::Outbound;
 use crate::peer_tls::Authenticated;
@@ -139,6 +139,16 @@ impl Peers {
     /// gossip. No effect with a secret, or after the first call.
     pub fn set_password(&self, password: Secret, is_required: bool) {
         self.0.password.get_or_init(|| (password, is_required));
+    }
+
+    /// Refuses later connections, and the gossip that [uses these peers](crate::TunnelConfig), of nodes with another name.
+    /// Nodes without a name are accepted. No effect after the first call.
+    pub fn set_cluster_name(&self, name: &str) {
+        self.0.cluster_name.get_or_init(|| *blake3::hash(name.as_bytes()).as_bytes());
+    }
+
+    pub(crate) fn cluster_name(&self) -> Option<NameHash> {
+        self.0.cluster_name.get().copied()
     }
 
     /// Sets the cluster that this node created or joined. Connections to other clusters are closed.
@@ -304,6 +314,12 @@ impl Peers {
     #[must_use]
     pub fn is_refusing(&self, addr: SocketAddr) -> bool {
         self.0.is_refusing(addr)
+    }
+
+    /// The process that has last accepted a connection at this address. A process may have several addresses.
+    #[must_use]
+    pub fn node_at(&self, addr: SocketAddr) -> Option<NodeId> {
+        self.0.callees.lock().get(&addr).copied()
     }
 
     /// The last member of an incompatible cluster that has contacted this node.

@@ -16,7 +16,7 @@ use tracing::{debug, warn};
 
 use crate::auth::Role;
 use crate::connection::{CloseReason, KeepAlive, PING_TICKS, UNRESPONSIVE_TICKS};
-use crate::handshake::{ASKS_PASSWORD, HandshakeError, Hello, OFFER_TLS};
+use crate::handshake::{ASKS_PASSWORD, HandshakeError, Hello, NameHash, OFFER_TLS};
 use crate::log_limiter::LogLimiter;
 use crate::outbound::Outbound;
 use crate::peer_tls::{Authenticated, PeerTls};
@@ -47,6 +47,7 @@ pub(crate) struct Registry {
     secret: Option<Secret>,
     /// The password, and whether this node asks for it.
     pub(crate) password: OnceLock<(Secret, bool)>,
+    pub(crate) cluster_name: OnceLock<NameHash>,
     /// `None` without a secret, and in a program without TLS.
     tls: Option<PeerTls>,
     offers_tls: AtomicBool,
@@ -67,6 +68,8 @@ pub(crate) struct Registry {
     missed_ticks: Mutex<BTreeMap<NodeId, u32>>,
     /// Addresses that refused a connection and have not accepted one since.
     refused: Mutex<BTreeMap<SocketAddr, RefusingAddress>>,
+    /// The last process that has accepted a connection at each address.
+    pub(crate) callees: Mutex<BTreeMap<SocketAddr, NodeId>>,
     connections_count: AtomicU64,
     nonces_count: AtomicU64,
     one_ways_count: AtomicU64,
@@ -109,6 +112,7 @@ impl Registry {
             tls,
             secret: identity.secret,
             password: OnceLock::new(),
+            cluster_name: OnceLock::new(),
             log_limiter: LogLimiter::default(),
             shutdown,
             tasks: Tasks::default(),
@@ -121,6 +125,7 @@ impl Registry {
             connections: Mutex::default(),
             missed_ticks: Mutex::default(),
             refused: Mutex::default(),
+            callees: Mutex::default(),
             connections_count: AtomicU64::new(0),
             nonces_count: AtomicU64::new(0),
             one_ways_count: AtomicU64::new(0),
@@ -137,6 +142,11 @@ impl Registry {
     pub(crate) fn hello(&self) -> Hello {
         let (cluster, timers) = self.cluster_and_timers.read().clone();
         let count = self.nonces_count.fetch_add(1, Ordering::Relaxed);
+        let offers = match (&self.secret, self.password.get()) {
+            (None, Some((_, true))) => Some(ASKS_PASSWORD),
+            _ => self.offers_tls.load(Ordering::Relaxed).then_some(OFFER_TLS),
+        };
+        let cluster_name = self.cluster_name.get().copied();
         Hello {
             cluster,
             node: self.node,
@@ -145,10 +155,8 @@ impl Registry {
             nonce: auth::nonce(self.secret.as_ref(), self.node, count),
             build: self.build.clone(),
             timers,
-            offers: match (&self.secret, self.password.get()) {
-                (None, Some((_, true))) => Some(ASKS_PASSWORD),
-                _ => self.offers_tls.load(Ordering::Relaxed).then_some(OFFER_TLS),
-            },
+            offers: offers.or(cluster_name.map(|_| 0)),
+            cluster_name,
         }
     }
 
@@ -193,6 +201,14 @@ impl Registry {
                 }
             }
         }
+    }
+
+    pub(crate) fn record_callee(&self, addr: SocketAddr, node: NodeId) {
+        let mut callees = self.callees.lock();
+        if callees.len() >= OUTBOUND_COUNT_MAX {
+            callees.clear();
+        }
+        callees.insert(addr, node);
     }
 
     pub(crate) fn refused_since(&self, addr: SocketAddr) -> Option<Instant> {

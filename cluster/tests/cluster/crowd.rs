@@ -38,6 +38,8 @@ struct Wire {
     inboxes: Mutex<BTreeMap<SocketAddr, mpsc::Sender<Datagram>>>,
     /// The largest datagram so far.
     bytes_max: AtomicUsize,
+    /// The datagrams for these addresses are withheld.
+    delayed: Mutex<BTreeMap<SocketAddr, Vec<Datagram>>>,
 }
 
 struct Port {
@@ -75,7 +77,9 @@ impl Datagrams for Port {
         payload: &'a [u8],
         to: SocketAddr,
     ) -> BoxFuture<'a, io::Result<usize>> {
-        if let Some(inbox) = self.wire.inboxes.lock().get(&to) {
+        if let Some(delayed) = self.wire.delayed.lock().get_mut(&to) {
+            delayed.push((self.at, payload.to_vec()));
+        } else if let Some(inbox) = self.wire.inboxes.lock().get(&to) {
             let _lost_if_full = inbox.try_send((self.at, payload.to_vec()));
         }
         self.wire.bytes_max.fetch_max(payload.len(), Ordering::Relaxed);
@@ -171,6 +175,37 @@ async fn in_a_crowd_everyone_sees_everyone_and_a_newcomer_too() {
     all_see(&crowd, newcomer).await;
     let bytes_max = wire.bytes_max.load(Ordering::Relaxed);
     assert!(bytes_max < 32 * 1024, "{bytes_max} bytes: a far larger crowd would not fit");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_reply_counts_although_it_repeats_the_state_of_its_receiver() {
+    let wire = Arc::new(Wire::default());
+    let to = address(2, PEER);
+    let pair = [start(&wire, 1, &[to]).await, start(&wire, 2, &[]).await];
+    all_see(&pair, 2).await;
+    let [first, second] = &pair;
+    let pause = || tokio::time::sleep(3 * GossipConfig::INTERVAL);
+    let news = |number| NodeMeta { zone: "new".to_owned(), ..meta(number) };
+    let has_news = |gossip: &Gossip, number| {
+        gossip.views().borrow().alive.values().any(|it| it.meta == news(number))
+    };
+
+    wire.delayed.lock().insert(to, Vec::new());
+    pause().await;
+    let requests = wire.delayed.lock().remove(&to).unwrap();
+    first.publish(&news(1));
+    pause().await;
+    assert!(has_news(second, 1));
+
+    wire.delayed.lock().insert(to, Vec::new());
+    second.publish(&news(2));
+    pause().await;
+    assert!(!has_news(first, 2));
+    for request in requests {
+        wire.inboxes.lock()[&to].try_send(request).unwrap();
+    }
+    pause().await;
+    assert!(has_news(first, 2), "the replies were dropped");
 }
 
 /// Waits until every node sees all nodes up to this number, with their metadata.

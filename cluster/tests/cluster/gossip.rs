@@ -5,12 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_cluster::{
-    Gossip, GossipConfig, LeaderHint, MemoryAdvert, Network, NodeMeta, Secret, SystemNet, View,
+    Gossip, GossipConfig, Identity, LeaderHint, MemoryAdvert, Network, NodeMeta, PeerLimits, Peers,
+    Secret, SystemNet, TunnelConfig, View,
 };
 use scatterhoard_ring::{
     ClusterId, Endpoints, Epoch, Generation, GroupId, MemberState, NodeId, PartitionId,
 };
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 const LOCAL: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 0);
 
@@ -128,4 +130,35 @@ async fn strangers_datagrams_are_dropped() {
     let view = until(&mut first.views(), |view| view.alive.len() > 1).await;
     assert_eq!(nodes(&view), [1, 4]);
     drop((strangers, friend));
+}
+
+#[tokio::test]
+async fn a_copy_with_another_cluster_name_is_not_seen() {
+    let named = async |config: GossipConfig, name| {
+        let GossipConfig { cluster, node, .. } = config;
+        let identity = Identity { cluster, node, secret: None, build: String::new() };
+        let peers = Peers::new(
+            Arc::new(SystemNet),
+            identity,
+            PeerLimits::default(),
+            CancellationToken::new(),
+        );
+        peers.set_cluster_name(name);
+        let tunnel = TunnelConfig {
+            peers,
+            kind: 1,
+            member_at: Box::new(|_| None),
+            is_allowed: Box::new(|| false),
+        };
+        Gossip::start_with_tunnel(Arc::new(SystemNet), config, meta(name), || true, Some(tunnel))
+            .await
+            .unwrap()
+    };
+    let first = named(config(1, &[]), "shop").await;
+    let seeds = [first.local_addr()];
+    let copy = named(config(2, &seeds), "staging").await;
+    let _friends = [named(config(3, &seeds), "shop").await, start(config(4, &seeds)).await];
+    let view = until(&mut first.views(), |view| nodes(view).ends_with(&[3, 4])).await;
+    assert_eq!(nodes(&view), [1, 3, 4]);
+    assert_eq!(nodes(&copy.views().borrow()), [2]);
 }

@@ -291,6 +291,28 @@ async fn strangers_are_refused_in_words_and_nothing_else_suffers() {
 }
 
 #[tokio::test]
+async fn different_cluster_names_refuse_each_other_and_a_missing_one_matches_any() {
+    for secret in [None, Secret::parse(b"x").ok()] {
+        let named = async |number, name: Option<&str>| {
+            let identity = Identity { secret: secret.clone(), ..identity(number) };
+            let node = start(identity, PeerLimits::default(), ([127, 0, 0, 1], 0).into()).await;
+            name.inspect(|name| node.peers.set_cluster_name(name));
+            node
+        };
+        let shop = named(1, Some("shop")).await;
+        for other in [named(2, Some("shop")).await, named(3, None).await] {
+            assert_eq!(other.echo(shop.target()).await.unwrap(), "hello");
+            assert_eq!(shop.echo(other.target()).await.unwrap(), "hello");
+        }
+        let error = named(4, Some("staging")).await.echo(shop.target()).await.unwrap_err();
+        assert!(
+            matches!(&error, RpcError::Refused(it) if it.contains("--cluster-name")),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn who_learns_its_cluster_leaves_the_others() {
     let (a, b) = (node(1).await, node(2).await);
     let newcomer = Identity { cluster: ClusterId::new(0), ..identity(3) };
