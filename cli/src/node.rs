@@ -90,7 +90,7 @@ async fn serve(
     let _file_too_large = signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()));
     let mut config = settings.config.clone();
     loop {
-        match run_node(settings, config, files.take(), log, others.clone(), &mut stop).await? {
+        match run_node(settings, config, &mut files, log, others.clone(), &mut stop).await? {
             ControlFlow::Break(code) => return Ok(code),
             ControlFlow::Continue(next) => config = next,
         }
@@ -103,7 +103,7 @@ type Ending = ControlFlow<ExitCode, Config>;
 async fn run_node(
     settings: &Settings,
     config: Config,
-    files: Option<FoundFiles>,
+    files: &mut Option<FoundFiles>,
     log: &Log,
     others: Vec<Handle>,
     stop: &mut Stop,
@@ -113,7 +113,7 @@ async fn run_node(
     warn_of_settings(&config, state_dir.as_deref());
     let state_dir = state_dir.map(|dir| Arc::new(SystemStateDir::new(dir)) as Arc<dyn StateDir>);
     let listening =
-        Node::listen_on(config, Environment { state_dir, ..Environment::system() }, others);
+        Node::listen_on(config.clone(), Environment { state_dir, ..Environment::system() }, others);
     let node = tokio::select! {
         biased;
         signal = stop.first_request() => {
@@ -140,7 +140,11 @@ async fn run_node(
     match entered {
         Ok(()) => {}
         Err(error) if matches!(error.downcast_ref(), Some(StartError::Stopped)) => {
-            return Ok(Ending::Break(ExitCode::SUCCESS));
+            let Some(next) = node.config_to_rejoin(config) else {
+                return Ok(Ending::Break(ExitCode::SUCCESS));
+            };
+            node.shutdown().await;
+            return Ok(Ending::Continue(next));
         }
         Err(error) => {
             node.shutdown().await;
@@ -223,9 +227,13 @@ async fn serve_as_member(
 }
 
 /// Joins or creates a cluster. A new one gets the keys of the files.
-async fn enter(node: &Node, files: Option<FoundFiles>, settings: &Settings) -> anyhow::Result<()> {
+async fn enter(
+    node: &Node,
+    files: &mut Option<FoundFiles>,
+    settings: &Settings,
+) -> anyhow::Result<()> {
     node.join_or_create().await?;
-    let Some(files) = files else { return Ok(()) };
+    let Some(files) = files.take() else { return Ok(()) };
     takeover::run(node, files, settings).await
 }
 

@@ -5,9 +5,10 @@
 
 use std::future::Future;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use scatterhoard_cluster::Network;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -59,6 +60,16 @@ where
 pub(crate) fn is_absent(error: &io::Error) -> bool {
     error.kind() == ErrorKind::AddrNotAvailable
         || error.raw_os_error().is_some_and(|code| NO_SUCH_FAMILY.contains(&code))
+}
+
+/// Returns true if this machine is known to have the address.
+pub(crate) async fn is_local(net: &dyn Network, ip: IpAddr) -> bool {
+    net.bind_udp(SocketAddr::new(ip, 0)).await.is_ok()
+}
+
+/// Returns true if this machine is known to lack the address. Without a free file descriptor, neither is known.
+pub(crate) async fn lacks(net: &dyn Network, ip: IpAddr) -> bool {
+    net.bind_udp(SocketAddr::new(ip, 0)).await.is_err_and(|error| is_absent(&error))
 }
 
 /// Time for which an error may end by itself.

@@ -16,7 +16,7 @@ mod tests;
 pub mod units;
 mod unused;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -77,6 +77,22 @@ impl Config {
     #[must_use]
     pub fn is_hostname(name: &str) -> bool {
         scatterhoard_ring::is_hostname(name)
+    }
+
+    /// Replaces the address that comes from `advertise_name`.
+    pub(crate) fn set_named_address(&mut self, ip: IpAddr) {
+        let Some(NamedPorts { listen, any_key, http }) = self.named_ports else { return };
+        self.advertise = Some(ip);
+        let ports = [
+            (listen, &mut self.advertise_listen),
+            (any_key, &mut self.advertise_any_key),
+            (http, &mut self.advertise_http),
+        ];
+        for (is_named, addr) in ports {
+            if is_named && let Some(addr) = addr {
+                addr.set_ip(ip);
+            }
+        }
     }
 
     pub(crate) const fn has_client_authorities(&self) -> bool {
@@ -216,6 +232,15 @@ impl RuntimeConfig {
         let ms = self.busy_threshold_ms();
         (ms > 0 && self.busy_threshold_ms.was_set()).then(|| Duration::from_millis(ms))
     }
+}
+
+/// The ports for clients whose advertised host is [`Config::advertise_name`].
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NamedPorts {
+    pub listen: bool,
+    pub any_key: bool,
+    pub http: bool,
 }
 
 /// Consistency of reads on the any-key port for keys that other nodes lead.

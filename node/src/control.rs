@@ -1,6 +1,7 @@
 //! Control plane: the controller and its client, membership, recovery after quorum loss, clock
 //! synchronization, health and periodic maintenance.
 
+pub(crate) mod advertised;
 pub(crate) mod announcer;
 pub(crate) mod bootstrap;
 pub(crate) mod clock_step;

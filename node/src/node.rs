@@ -9,6 +9,7 @@ use std::fmt;
 use std::hash::{BuildHasher, Hasher};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -26,6 +27,7 @@ use crate::admin::context::AdminContext;
 use crate::admin::{monitor, startup};
 use crate::clock::{SyncedClock, SystemClock, WallClock};
 use crate::config::{Config, InitialSetting, RuntimeConfig};
+use crate::control::advertised;
 use crate::control::announcer;
 use crate::control::clock_step;
 use crate::control::clock_sync;
@@ -210,13 +212,13 @@ impl Node {
             let shutdown = CancellationToken::new();
             let tls = Tls::start(&config, &wall, &shutdown).await.map_err(StartError::Refused)?;
             let ports = Ports::bind(&mut config, &*net).await?;
-            let (endpoints, chance) =
-                (advertised_endpoints(&config, &ports.bound), Arc::new(Rng::new(seed)));
+            let chance = Arc::new(Rng::new(seed));
             let node = chance.node_id();
             let identity = identity_of(&config, node);
             let peers =
                 Peers::new(Arc::clone(&net), identity, limits_of(&config), shutdown.clone());
             peers.set_encryption(config.peer_tls);
+            config.cluster_name.iter().for_each(|name| peers.set_cluster_name(name));
             let (maps, settings) =
                 (ClusterMapWatch::default(), Arc::new(RuntimeConfig::new(&config)));
             let users = Users::new(&config, maps.clone()).map_err(StartError::Refused)?;
@@ -224,6 +226,9 @@ impl Node {
                 MultiRaft::new(peers.clone(), address_resolver(maps.clone()), shutdown.clone());
             runtimes.insert(0, Handle::current());
             groups.set_runtimes(runtimes.clone());
+            let storage = open_storage(disk, (node, &config), (&groups, &maps)).await?;
+            advertised::select(&mut config, &net, storage.as_ref()).await;
+            let endpoints = advertised_endpoints(&config, &ports.bound);
             let shared = Arc::new(Shared {
                 node,
                 name: config.name.clone().unwrap_or_else(|| endpoints.peer.to_string()),
@@ -231,7 +236,7 @@ impl Node {
                 bound: ports.bound,
                 started: Instant::now(),
                 started_at: wall.now(),
-                storage: open_storage(disk, (node, &config), (&groups, &maps)).await?,
+                storage,
                 dump_failure: None.into(),
                 tls,
                 users,
@@ -298,6 +303,7 @@ impl Node {
             core.shared.tasks.spawn(links::watch(Arc::clone(&core.control)));
             core.shared.tasks.spawn(health::watch_round_trips(Arc::clone(&core.control)));
             core.shared.tasks.spawn(key_move::end_abandoned_moves(Arc::clone(core)));
+            core.shared.spawn(advertised::follow(Arc::clone(&core.control)));
             conf_edits::apply(core).await;
             core.shared.spawn(setting_warnings::log(Arc::clone(&core.control)));
             Ok(())
@@ -372,13 +378,17 @@ impl Node {
     }
 
     /// After [`Self::stopped`]: the settings with which a new node joins the same cluster again, if this one was removed only for
-    /// its silence. `config` are those with which it has started.
+    /// its silence or its address. The same after [`StartError::Stopped`]. `config` are those with which it has started.
     #[doc(hidden)]
     #[must_use]
     pub fn config_to_rejoin(&self, config: Config) -> Option<Config> {
+        let is_moving = self.core.control.advertised.is_moving();
+        if is_moving && !self.core.control.leaving.load(Ordering::SeqCst) {
+            return Some(config);
+        }
         let map = self.core.shared.cluster_map.newest()?;
         let members = map.members.values().map(|it| it.endpoints.peer).collect();
-        (map.recovery.silent.contains(&self.id())
+        ((is_moving || map.recovery.silent.contains(&self.id()))
             && !self.core.control.leave_requested.is_cancelled())
         .then(|| Config { rejoins: Some((map.cluster, members)), takeover: None, ..config })
     }

@@ -265,8 +265,9 @@ fn advertise_flags() -> Vec<NodeFlag> {
                 value: "HOST",
                 section: Section::Addresses,
                 help: "Host under which clients and other nodes reach this one, if it differs from the listen \
-                       address; needed with 0.0.0.0, which includes IPv6 if this is an IPv6 address. A name is \
-                       resolved once, at start",
+                       address; needed with 0.0.0.0, which includes IPv6 if this is an IPv6 address. Of several \
+                       local addresses of a name, the node prefers that of its data folder, then the one that \
+                       routes to --join",
             },
             Some("the listen address"),
             Target::Value(|it, text| parse(text).map(|value| it.ports.advertise = Some(value))),

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use scatterhoard_cluster::{Secret, SecretError};
 use scatterhoard_node::ClientListener;
-use scatterhoard_node::settings::Config;
+use scatterhoard_node::settings::{Config, NamedPorts};
 use serde::de::IgnoredAny;
 use toml::Spanned;
 
@@ -306,8 +306,16 @@ fn set_advertised_addresses(config: &mut Config, ports: Ports) -> Result<(), Set
         Ok(Some(SocketAddr::new(ip, setting.port)))
     };
     config.advertise = advertise;
-    config.advertise_name =
-        ports.advertise.and_then(Host::into_name).or(config.advertise_name.take());
+    let is_named = |port: &Option<Advertised>| {
+        port.as_ref().is_none_or(|it| it.host.is_none() || it.host == ports.advertise)
+    };
+    let name = ports.advertise.clone().and_then(Host::into_name);
+    config.named_ports = name.is_some().then(|| NamedPorts {
+        listen: is_named(&ports.advertise_listen),
+        any_key: is_named(&ports.advertise_any_key),
+        http: is_named(&ports.advertise_http),
+    });
+    config.advertise_name = name.or(config.advertise_name.take());
     config.advertise_listen = advertised(ports.advertise_listen, "advertise-listen", listen)?;
     config.advertise_any_key = advertised(ports.advertise_any_key, "advertise-any-key", any_key)?;
     config.advertise_http = advertised(ports.advertise_http, "advertise-http", http)?;

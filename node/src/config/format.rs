@@ -616,6 +616,10 @@ impl Format for TextOr {
         text.as_deref().unwrap_or(self.0).to_owned()
     }
 
+    fn show_in_redis(&self, text: &Option<String>) -> String {
+        text.clone().unwrap_or_default()
+    }
+
     fn kind(&self) -> TextKind {
         TextKind::Verbatim
     }

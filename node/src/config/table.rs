@@ -38,8 +38,8 @@ use super::setting::{
     self, ClusterChange, Flag, Parameter, Scope, Section, Setter, Setting, declare_settings,
 };
 use super::{
-    AnyKeyOrder, AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, RedisPaths,
-    Requirement, Roles, TlsClientUser,
+    AnyKeyOrder, AnyKeyReads, ClientListener, NamedPorts, NodeOptions, PreferredEndpoint,
+    RedisPaths, Requirement, Roles, TlsClientUser,
 };
 use crate::runtime_config::Live;
 
@@ -642,6 +642,20 @@ declare_settings! {
             scope: Scope::Cluster(|it| ClusterChange::Databases(DatabaseChange::DividePlainMulti(it.divide_plain_multi))),
             stored: |map| map.databases.divides_plain_multi,
         },
+        /// Name of the cluster. Nodes with different names refuse each other; one without a name matches any. It is not stored.
+        cluster_name: Option<String> = None => {
+            format: TextOr("no name, which matches any"),
+            flag: Flag {
+                name: "cluster-name", value: "NAME", section: Section::Cluster,
+                help: "Name of the cluster: nodes with different names refuse each other. Give copies of \
+                       data folders another name than their originals",
+            },
+            reject: |it| it.cluster_name.as_ref()?.trim().is_empty().then(|| "is empty".to_owned()),
+        },
+        /// Set if `advertise` was resolved from `advertise_name`. The node may then select another address of that name, and
+        /// stop so that the program starts it there.
+        #[doc(hidden)]
+        named_ports: Option<NamedPorts> = None,
         /// The cluster that has removed this node for its silence, with the addresses of its members. The node creates no other.
         #[doc(hidden)]
         rejoins: Option<(ClusterId, Vec<SocketAddr>)> = None,

@@ -227,6 +227,8 @@ pub(crate) struct DiscoveryRound {
     pub(crate) has_exclusive_name: bool,
     /// Results of the queries to all other nodes, including callers.
     pub(crate) answers: BTreeMap<SocketAddr, DiscoverResult>,
+    /// The advertised address of the node that has answered at each address, if it is known. A host may have several.
+    pub(crate) advertised: BTreeMap<SocketAddr, SocketAddr>,
     /// The reasons for the results [`DiscoverResult::Refused`], as text.
     pub(crate) refusal: Option<String>,
     /// A member of another cluster that has contacted this node since its start, and cannot talk to it.
@@ -337,8 +339,13 @@ impl DiscoveryRound {
         self.previous_members.as_ref().is_some_and(|it| !it.is_empty() && it.iter().all(has_none))
     }
 
+    /// The address by which all nodes order the one at this address.
+    fn identify(&self, addr: SocketAddr) -> SocketAddr {
+        self.advertised.get(&addr).copied().unwrap_or(addr)
+    }
+
     fn lists_others(&self) -> bool {
-        self.join_addresses.iter().any(|&addr| addr != self.me)
+        self.join_addresses.iter().any(|&addr| self.identify(addr) != self.me)
     }
 
     /// Decides when all nodes have answered and none has a cluster.
@@ -350,12 +357,12 @@ impl DiscoveryRound {
         }
         let live = |addr: &&SocketAddr| self.answers.get(addr) != Some(&DiscoverResult::Stopped);
         let previous = self.previous_members.iter().flatten().filter(live);
-        let others: BTreeSet<_> =
-            self.join_addresses.iter().chain(previous).filter(|&&addr| addr != self.me).collect();
-        let is_equal = self.join_addresses.contains(&self.me) || self.previous_members.is_some();
+        let mut others: BTreeSet<_> =
+            self.join_addresses.iter().chain(previous).map(|&addr| self.identify(addr)).collect();
+        let is_equal = others.remove(&self.me) || self.previous_members.is_some();
         match others.first() {
             None => BootstrapStep::Create,
-            Some(&&lowest) if !is_equal || lowest < self.me => {
+            Some(&lowest) if !is_equal || lowest < self.me => {
                 BootstrapStep::Wait(format!("{lowest}, or another node, has to create a cluster"))
             }
             Some(_) => BootstrapStep::Create,

@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use self::findings::Findings;
+use crate::control::advertised;
 use crate::control::clock_sync;
 use crate::control::conf_record;
 use crate::control::context::ControlContext;
@@ -122,6 +123,7 @@ impl<'a> Restart<'a> {
         let (core, mut logged) = (self.core, String::new());
         let contact_deadline = core.shared.started + core.shared.config.contact_timeout;
         loop {
+            advertised::check_selection(core).await?;
             self.remembered.iter().for_each(|&addr| core.recovery.record_searching(addr));
             let has_waited = Instant::now() >= contact_deadline;
             let Round::Waiting(reason) = Box::pin(self.round(has_waited)).await? else {

@@ -10,6 +10,7 @@ use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::control::advertised::Advertised;
 use crate::control::bootstrap::Bootstrap;
 use crate::control::controller::LeaderReportStore;
 use crate::control::failed_replicas::FailedReplicas;
@@ -53,6 +54,7 @@ pub(crate) struct ControlContext {
     pub(crate) leave_requested: CancellationToken,
     /// Decides which node creates a cluster, until this node has one.
     pub(crate) bootstrap: Bootstrap,
+    pub(crate) advertised: Advertised,
     pub(crate) founders: Founders,
     pub(crate) join_list: JoinList,
     /// Directory of the state file. `None`: no state is kept after the process ends.
@@ -79,6 +81,7 @@ impl ControlContext {
             shared: Arc::clone(&invalidation.shared),
             partitions: Arc::clone(&invalidation.partitions),
             join_list: JoinList::new(&invalidation.shared.config.join),
+            advertised: Advertised::new(&invalidation.shared.config),
             forks: Forks::default(),
             address: OwnAddress::new(&invalidation.shared),
             gossip: Mutex::default(),
@@ -116,7 +119,9 @@ impl ControlContext {
                 path.display()
             )
         });
-        sets.chain(super::setting_warnings::explicit(self)).collect()
+        sets.chain(super::setting_warnings::explicit(self))
+            .chain(self.advertised.warning())
+            .collect()
     }
 
     /// Publishes the current metadata of this node by gossip.

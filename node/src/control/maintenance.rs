@@ -45,7 +45,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         if !map.members.contains_key(&core.shared.node) && may_stop(&core, &mut is_removal_logged) {
             // This node has no data and no vote any more: no other node needs to wait for it.
             ended::broadcast_ended(&core, core.shared.node).await;
-            if core.leaving.load(Ordering::SeqCst) {
+            if core.leaving.load(Ordering::SeqCst) && !core.advertised.is_moving() {
                 // A drained node that was removed early stops without an error.
                 core.leave_requested.cancel();
             }
@@ -53,7 +53,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
             return;
         }
         let state = map.members.get(&core.shared.node).map(|member| member.state);
-        if state == Some(MemberState::Leaving) {
+        if state == Some(MemberState::Leaving) && !core.advertised.is_moving() {
             drain(&core, &map);
         }
         let (routes, view) =

@@ -27,6 +27,7 @@ use tracing::{info, warn};
 use crate::bind;
 use crate::clock::WallClock as _;
 use crate::config::Config;
+use crate::control::advertised;
 use crate::control::bootstrap::{BootstrapStep, DiscoverResult, DiscoveryRound, Phase};
 use crate::control::clock_sync;
 use crate::control::conf_record;
@@ -79,6 +80,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
             return Err(StartError::Stopped);
         }
         let round = discovery.query_all(core).await;
+        advertised::check_selection(core).await?;
         let reason = match takeover::restrict(&core.shared.config, core.bootstrap.decide(&round)) {
             // Its cluster has continued without it, and may have moved to other addresses.
             BootstrapStep::Create if core.shared.config.rejoins.is_some() => {
@@ -211,6 +213,7 @@ impl Discovery {
             previous_cluster: self.remembered.as_ref().map(|it| it.cluster),
             contact_wait_over: contactable_for >= core.shared.config.contact_timeout,
             has_exclusive_name: core.shared.exclusive_name().is_some(),
+            advertised: advertised_addresses(core, &answers).await,
             answers,
             refusal,
             incompatible_member: core
@@ -290,6 +293,34 @@ impl Discovery {
             info!(reason, "waiting to join");
         }
     }
+}
+
+/// See [`DiscoveryRound::advertised`]. Each node that searches queries its callers, and names its advertised address then.
+async fn advertised_addresses(
+    core: &ControlContext,
+    answers: &BTreeMap<SocketAddr, DiscoverResult>,
+) -> BTreeMap<SocketAddr, SocketAddr> {
+    let shared = &core.shared;
+    let callers = core.bootstrap.callers();
+    let searching = answers.iter().filter(|it| *it.1 == DiscoverResult::Searching);
+    let nodes = Vec::from_iter(
+        searching.filter_map(|(&addr, _)| Some((shared.peers.node_at(addr)?, addr))),
+    );
+    let mut advertised = BTreeMap::new();
+    for &(node, dialled) in &nodes {
+        let addr = match node == shared.node {
+            // A load balancer may lead to this node now, and to a cluster next time.
+            true => {
+                bind::is_local(&*shared.net, dialled.ip()).await.then_some(shared.endpoints.peer)
+            }
+            // A host may have called with several addresses. With the highest, no two nodes wait for each other.
+            false => {
+                nodes.iter().rfind(|it| it.0 == node && callers.contains(&it.1)).map(|it| it.1)
+            }
+        };
+        advertised.extend(addr.map(|addr| (dialled, addr)));
+    }
+    advertised
 }
 
 /// Reason for a missing answer.

@@ -28,6 +28,7 @@ fn round(
         contact_wait_over: true,
         has_exclusive_name: false,
         answers: answers.iter().map(|&(number, answer)| (at(number), answer)).collect(),
+        advertised: BTreeMap::new(),
         refusal: answers.iter().any(|it| it.1 == DiscoverResult::Refused).then(|| "no".to_owned()),
         incompatible_member: None,
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use scatterhoard_ring::{NodeId, Reason};
 
+use super::answer::Answer;
 use super::collect::Collection;
 use super::{listed, node_name, record_of};
 
@@ -112,7 +113,16 @@ impl Collection {
     fn describe_absent(&self, node: NodeId) -> String {
         let (map, name) = (&self.cluster_map, self.describe(node));
         let addr = listed(map).find(|it| it.0 == node).map(|it| it.1);
-        let mut answers = self.answers.by_address.iter();
+        // Nodes may have got each other's addresses. The folder of a member with another name says nothing about this one.
+        let absent_name = record_of(map, node).map(|it| it.name);
+        let is_other_member = |it: &Answer| {
+            let processes = it.folder.iter().flat_map(|it| &it.processes);
+            let mut owners = processes.filter_map(|it| map.members.get(it));
+            !it.is_foreign(map)
+                && it.info.exclusive_name != absent_name
+                && owners.any(|it| Some(&it.name) != absent_name.as_ref())
+        };
+        let mut answers = self.answers.by_address.iter().filter(|(_, it)| !is_other_member(it));
         let successor = answers.find(|(at, it)| it.predecessors(map, **at).contains(&node));
         let refusal = addr.and_then(|addr| self.answers.refusals.get(&addr));
         match (successor.map(|(_, it)| it), refusal) {

@@ -19,6 +19,7 @@ const VALUES: &[(&str, &str, &str)] = &[
     ("preferred-endpoint-type", "Hostname", "hostname"),
     ("name", "First", "First"),
     ("exclusive-name", "YES", "yes"),
+    ("cluster-name", "Shop", "Shop"),
     ("zone", "West", "West"),
     ("weight", "2", "2"),
     ("transfer-rate", "2MB", "2097152"),
