@@ -16,7 +16,8 @@ x-node: &node
   environment:
     HOARD_STANDALONE: "yes"
     HOARD_ANY_KEY: 0.0.0.0:6379
-    HOARD_JOIN: n1:16379,n2:16379,n3:16379
+    # These aliases exist only on the default network, so the nodes stay there if you add another one.
+    HOARD_JOIN: n1-peer:16379,n2-peer:16379,n3-peer:16379
     # A node proves the end of the last one with its name, also at a new address. The lock in its volume keeps out a second one.
     HOARD_EXCLUSIVE_NAME: "yes"
     HOARD_CONFIG: /etc/hoard/hoard.toml
@@ -59,20 +60,23 @@ services:
     volumes: ["secrets:/etc/hoard"]
   n1:
     <<: *node
-    command: node --name n1 --advertise n1
+    command: node --name n1 --advertise n1-peer --advertise-hostname n1
     hostname: n1
+    networks: {default: {aliases: [n1-peer]}}
     ports: ["127.0.0.1:6379:6379", "127.0.0.1:8379:8379"]
     volumes: ["n1:/var/lib/hoard", "secrets:/etc/hoard:ro"]
   n2:
     <<: *node
-    command: node --name n2 --advertise n2
+    command: node --name n2 --advertise n2-peer --advertise-hostname n2
     hostname: n2
+    networks: {default: {aliases: [n2-peer]}}
     ports: ["127.0.0.1:6380:6379", "127.0.0.1:8380:8379"]
     volumes: ["n2:/var/lib/hoard", "secrets:/etc/hoard:ro"]
   n3:
     <<: *node
-    command: node --name n3 --advertise n3
+    command: node --name n3 --advertise n3-peer --advertise-hostname n3
     hostname: n3
+    networks: {default: {aliases: [n3-peer]}}
     ports: ["127.0.0.1:6381:6379", "127.0.0.1:8381:8379"]
     volumes: ["n3:/var/lib/hoard", "secrets:/etc/hoard:ro"]
 

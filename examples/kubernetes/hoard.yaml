@@ -108,6 +108,11 @@ spec:
             # A StatefulSet never runs two pods of one name, so a new pod replaces the old one at once.
             # This is wrong after `kubectl delete pod --force`, unless the old pod's machine is off.
             - {name: HOARD_EXCLUSIVE_NAME, value: "yes"}
+            # Keeps out the pods of a cloned namespace, which have the same secret, and may get old addresses of these.
+            # StatefulSets that form one cluster need the same name.
+            - name: HOARD_POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - {name: HOARD_CLUSTER_NAME, value: "$(HOARD_POD_NAMESPACE)/hoard"}
             # The first pods by their names: a cluster is created once all of these are there. And all pods.
             - name: HOARD_JOIN
               value: hoard-0.hoard-pods:16379,hoard-1.hoard-pods:16379,hoard-2.hoard-pods:16379,hoard-pods:16379

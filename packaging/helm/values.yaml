@@ -20,6 +20,9 @@ replicaCount: 3
 
 # For a new cluster. `hoard replicas` changes them in a running one.
 cluster:
+  # Nodes with different names refuse each other. Default: NAMESPACE/STATEFULSET, so that a cloned namespace stays apart.
+  # Releases that form one cluster need the same name. "" is no name, which matches any.
+  name: null
   # Copies of each partition.
   replicas: 3
   # Copies without which a partition rejects writes. A single node needs 1.

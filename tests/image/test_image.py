@@ -321,7 +321,9 @@ class Compose(Case):
     def up(self, addresses):
         self.create_secrets()
         hosts = dict(zip(["n1", "n2", "n3"], addresses, strict=True))
-        nodes = [self.launch_service(self.services[name], hosts) for name in hosts]
+        networks = {name: self.services[name]["networks"]["default"] or {} for name in hosts}
+        aliases = {alias: hosts[name] for name, it in networks.items() for alias in it.get("aliases", [])}
+        nodes = [self.launch_service(self.services[name], hosts | aliases) for name in hosts]
         return [node.wait_healthy() for node in nodes]
 
     def test_ports_are_local_and_each_installation_has_its_own_secrets(self):

@@ -28,6 +28,7 @@ def read_secret(secrets: Secrets, name: str) -> dict[str, bytes]:
 def environment(pod: Object, address: str, secrets: Secrets) -> dict[str, str]:
     metadata = pod["metadata"]
     fields = {"status.podIP": address, "metadata.name": metadata["name"]}
+    fields["metadata.namespace"] = metadata.get("namespace", "default")
     variables: dict[str, str] = {}
     for variable in pod["spec"]["containers"][0]["env"]:
         match variable.get("valueFrom"):

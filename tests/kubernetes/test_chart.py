@@ -154,6 +154,7 @@ class ChartTest(unittest.TestCase):
             with self.subTest(name):
                 objects = render(*values)
                 variables = self.node_environment(objects)
+                del variables["HOARD_POD_NAMESPACE"]
                 # The node would ignore a misspelled variable.
                 self.assertEqual([it for it in variables if f"[env: {it}" not in known], [])
                 summary = " ".join(self.run_hoard(variables, "check-config", str(config)).split())
@@ -218,6 +219,33 @@ class ChartTest(unittest.TestCase):
         (chart / "templates/check.yaml").write_text(text + "kind: Check\nmetadata: {name: it}\nall: {{ toJson $all }}")
         found = re.findall(r"fall from (\w+ to \w+)", str(find_all(render(chart=chart), "unconfirmed")))
         self.assertEqual(found, ["zstd to no", "dictionary to no", "dictionary to zstd"])
+
+    def test_the_cluster_name_has_the_namespace_in_which_the_pod_runs(self) -> None:
+        for value, expected in {"null": "clone/cache-scatterhoard", "$(HOARD_NAME)": "$(HOARD_NAME)", "": None}.items():
+            objects = render("-n=shop", f"--set=cluster.name={value}")
+            stateful_set(objects)["spec"]["template"]["metadata"]["namespace"] = "clone"
+            self.assertEqual(self.node_environment(objects).get("HOARD_CLUSTER_NAME"), expected)
+
+    def evaluate(self, template: str, arguments: Object) -> Object:
+        """Calls a template with what `lookup` would find. Returns its text, and the changes that it refuses."""
+        chart = shutil.copytree(CHART, self.folder / "chart", dirs_exist_ok=True)
+        text = "{{ $it := set (fromJson `" + json.dumps(arguments | {"refused": []}) + '`) "root" . }}'
+        text += 'kind: Call\nmetadata: {name: it}\ntext: {{ include "' + template + '" $it | quote }}\n'
+        (chart / "templates/call.yaml").write_text(text + "refused: {{ toJson $it.refused }}")
+        return render("-n=shop", chart=chart)["Call/it"]
+
+    def test_a_running_release_that_joins_another_gets_no_cluster_name(self) -> None:
+        running = stateful_set(render("--set=cluster.name="))
+        self.assertIn("/cache-scatterhoard", self.evaluate("hoard.clusterName", {"set": running})["text"])
+        (join,) = (it for it in find_all(running, "env")[0] if it["name"] == "HOARD_JOIN")
+        join["value"] += ",cache-scatterhoard-pods.other:16379"
+        self.assertEqual(self.evaluate("hoard.clusterName", {"set": running})["text"], "")
+
+    def test_a_cluster_name_can_be_added_and_removed_but_not_replaced(self) -> None:
+        default = "$(HOARD_POD_NAMESPACE)/a"
+        for old, new, count in [(None, "a", 0), ("a", None, 0), (default, "shop/a", 0), (default, "b", 1)]:
+            check = {"oldEnv": {"HOARD_CLUSTER_NAME": old}, "newEnv": {"HOARD_CLUSTER_NAME": new}}
+            self.assertEqual(len(self.evaluate("hoard.checkClusterName", check)["refused"]), count, check)
 
     def test_texts_arrive_unchanged(self) -> None:
         values = yaml.safe_load(EVERYTHING.read_text())

@@ -49,6 +49,7 @@
     {{- include "hoard.checkNodes" $check }}
     {{- include "hoard.checkVolumes" $check }}
     {{- include "hoard.checkSettings" $check }}
+    {{- include "hoard.checkClusterName" $check }}
     {{- include "hoard.checkSecrets" $check }}
   {{- end }}
 {{- end }}
@@ -171,6 +172,16 @@
 {{- end }}
 {{- if and (not .oldEnv.HOARD_TLS) (eq (toString .newEnv.HOARD_TLS) "required") }}
   {{- include "hoard.askToConfirm" (list . "Required TLS locks out the present clients. To avoid that, set tls.mode=optional until all of them use TLS.") }}
+{{- end }}
+{{- end }}
+
+{{- define "hoard.checkClusterName" -}}
+{{- $names := list }}
+{{- range list .oldEnv.HOARD_CLUSTER_NAME .newEnv.HOARD_CLUSTER_NAME | compact }}
+  {{- $names = append $names (toString . | replace "$(HOARD_POD_NAMESPACE)" $.root.Release.Namespace) }}
+{{- end }}
+{{- if gt (uniq $names | len) 1 }}
+  {{- include "hoard.refuse" (list . (printf "cluster.name would change from %s, so new pods and running ones would reject each other. First upgrade with cluster.name=\"\", and wait until all pods are replaced." (join " to " $names))) }}
 {{- end }}
 {{- end }}
 

@@ -7,6 +7,20 @@
 {{- end }}
 {{- end }}
 
+{{/* The value of HOARD_CLUSTER_NAME, if any. Arguments: root, and the running StatefulSet as `set`.
+Pods that were patched to join other nodes get no default, which would split their cluster. */}}
+{{- define "hoard.clusterName" -}}
+{{- $name := include "hoard.name" .root }}
+{{- $env := dict }}
+{{- range dig "spec" "template" "spec" "containers" list .set }}
+  {{- range .env }}{{ $_ := set $env .name (.value | default "from elsewhere") }}{{ end }}
+{{- end }}
+{{- $joinsOthers := regexReplaceAll (printf "(%s-\\d+\\.)?%s-pods:16379,?" $name $name) (get $env "HOARD_JOIN") "" }}
+{{- if kindIs "string" .root.Values.cluster.name }}{{ .root.Values.cluster.name | replace "$" "$$" }}
+{{- else if or $env.HOARD_CLUSTER_NAME (not $joinsOthers) }}$(HOARD_POD_NAMESPACE)/{{ $name }}
+{{- end }}
+{{- end }}
+
 {{/* The name of the client Service in DNS. */}}
 {{- define "hoard.host" -}}
 {{ include "hoard.name" . }}.{{ .Release.Namespace }}.svc

@@ -16,6 +16,10 @@
 - {name: HOARD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
 - {name: HOARD_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
 - {name: HOARD_EXCLUSIVE_NAME, value: "yes"}
+{{- with include "hoard.clusterName" (dict "root" . "set" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name)) }}
+- {name: HOARD_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+- {name: HOARD_CLUSTER_NAME, value: {{ quote . }}}
+{{- end }}
 - {name: HOARD_JOIN, value: {{ append $join (print $name "-pods:16379") | join "," | quote }}}
 {{- with include "hoard.passwordRef" . }}
 - {name: HOARD_REQUIREPASS, valueFrom: {secretKeyRef: {{ . }}}}
