@@ -79,8 +79,7 @@ pub(crate) async fn join_or_create(core: &Arc<ControlContext>) -> Result<(), Sta
         if core.shared.shutdown.is_cancelled() {
             return Err(StartError::Stopped);
         }
-        let round = discovery.query_all(core).await;
-        advertised::check_selection(core).await?;
+        let round = discovery.query_all(core).await?;
         let reason = match takeover::restrict(&core.shared.config, core.bootstrap.decide(&round)) {
             // Its cluster has continued without it, and may have moved to other addresses.
             BootstrapStep::Create if core.shared.config.rejoins.is_some() => {
@@ -181,9 +180,11 @@ impl Discovery {
     }
 
     /// Contacts all known addresses.
-    async fn query_all(&mut self, core: &ControlContext) -> DiscoveryRound {
+    async fn query_all(&mut self, core: &ControlContext) -> Result<DiscoveryRound, StartError> {
         let by = Instant::now() + REQUEST_TIMEOUT;
         let Addresses { resolved, unresolved } = core.join_list.resolve(&core.shared.net, by).await;
+        // Before others hear of the present address: they would wait for a founder there.
+        advertised::check_selection(core).await?;
         let me = core.shared.endpoints.peer;
         if resolved.iter().all(|&addr| addr == me) {
             self.query_gossip_senders(core).await;
@@ -205,7 +206,7 @@ impl Discovery {
         // Counts pauses instead of elapsed time, because a suspended process cannot be contacted.
         let contactable_for = RETRY_INTERVAL * self.rounds_count;
         self.rounds_count = self.rounds_count.saturating_add(1);
-        DiscoveryRound {
+        Ok(DiscoveryRound {
             me,
             join_addresses: resolved,
             unresolved,
@@ -221,7 +222,7 @@ impl Discovery {
                 .peers
                 .incompatible_member()
                 .or(self.incompatible_sender.clone()),
-        }
+        })
     }
 
     /// Queries the nodes that gossip to this address: they expect a member here. Not all of them announce their

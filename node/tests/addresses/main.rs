@@ -82,6 +82,8 @@ impl Site {
             join: ALL.map(|it| format!("n{it}:16379")).into(),
             protected_mode: false,
             partitions: 1,
+            // No test may depend on this timeout.
+            replace_after: 3600 * SECOND,
             ..Config::default()
         }
     }
