@@ -154,6 +154,8 @@ pub enum TraceEvent<'a> {
     },
     /// This node has detected that it is too slow to lead.
     Slow,
+    /// This node has closed its replicas, and tells the others not to wait for it.
+    Ends,
     /// A leader answered reads from its state, permitted by its lease or confirmed by a quorum.
     ServedRead {
         /// The Raft group.

@@ -34,7 +34,8 @@ pub struct DataFile {
 
 impl FileHeader {
     /// The file with this header as a copy that is not final.
-    pub(super) fn describe(
+    #[doc(hidden)]
+    pub fn describe(
         &self,
         number: u64,
         summary: FileSummary,

@@ -112,7 +112,7 @@ impl Findings {
             StartAction::AwaitOriginal => self.original.map(|node| {
                 format!(
                     "its data folder is at a new address, and its cluster answers at {node}. If this node has moved, add that \
-                     address to --join. Copies start only after a clean stop of all nodes, or with another --secret-file"
+                     address to --join. Copies start only after a clean stop of all nodes, or with another --cluster-name or --secret-file"
                 )
             }),
             StartAction::Return

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
+use scatterhoard_replication::failpoints::{self, TraceEvent};
 use scatterhoard_ring::{ClusterMap, Evidence, MemberEvent, NodeId, member_change};
 use tokio::time::Instant;
 use tracing::{error, info, warn};
@@ -86,6 +87,9 @@ pub(crate) async fn confirm_ended(
 
 /// Reports to all members that a node has ended: its process will never vote again.
 pub(crate) async fn broadcast_ended(core: &Arc<ControlContext>, node: NodeId) {
+    if node == core.shared.node {
+        failpoints::emit(|| TraceEvent::Ends);
+    }
     let map = core.shared.cluster_map.newest();
     let Some(map) = map.filter(|_| core.address.may_contact_members(&core.shared)) else { return };
     let others = map.members.values().filter(|it| it.node != core.shared.node && it.node != node);

@@ -98,7 +98,10 @@ impl Run<'_> {
         for node in self.sides[side].nodes() {
             let serves = (0..3).any(|_| self.write(side, node, REPLY_TIMEOUT));
             self.report.refusing_nodes_count += usize::from(!serves);
-            let folder = self.site.folder(self.sides[side].machines[&node].volume);
+            let volume = self.sides[side].machines[&node].volume;
+            // A node needs a moment to judge a new set.
+            self.pass_until(3 * SECOND, |it| it.site.folder(volume).sets_count == 0);
+            let folder = self.site.folder(volume);
             self.report.sets_count += folder.sets_count;
             if folder.sets_count > SETS_COUNT_MAX || folder.bytes > FOLDER_BYTES_MAX {
                 self.fail(side, Check::Warnings, &format!("n{node} uses too much: {folder:?}"));

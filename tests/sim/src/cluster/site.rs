@@ -167,6 +167,7 @@ impl Site for SimSite<'_> {
         }
         host.configure(|config| {
             config.name.clone_from(&launch.name);
+            config.cluster_name.clone_from(&launch.cluster_name);
             config.join = join;
             config.secret = launch.secret.as_ref().map(secret);
             config.cluster_version_max = match launch.is_upgraded {

@@ -94,6 +94,7 @@ impl Coverage {
             TraceEvent::Dropped { .. } => self.add("replicas dropped"),
             TraceEvent::Overlaps { what, .. } => self.on_overlap(what),
             TraceEvent::MapChanged { .. }
+            | TraceEvent::Ends
             | TraceEvent::Opened { .. }
             | TraceEvent::Proposes { .. }
             | TraceEvent::OpenedChild { .. }

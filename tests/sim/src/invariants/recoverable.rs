@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use scatterhoard_node::storage::{FileHeader, InspectedFile, Inspection};
+use scatterhoard_node::storage::{InspectedFile, Inspection};
 use scatterhoard_replication::failpoints::{GroupIncarnation, Payload, TraceEvent};
 use scatterhoard_ring::{
     ClusterMap, CopyInfo, Decision, Evidence, FolderInfo, GroupId, MemberState, NodeId,
-    PersistenceMode, ReplicaId, ReplicaInfo, decide,
+    PersistenceMode, ReplicaId, decide,
 };
 
 use super::{ProcessId, group_name};
@@ -41,6 +41,8 @@ impl Recoverable {
     pub(super) fn on_event(&mut self, process: ProcessId, event: &TraceEvent<'_>) {
         match event {
             TraceEvent::Opened { replica, .. } => drop(self.processes.insert(*replica, process)),
+            TraceEvent::Ends => self.processes.retain(|_, it| *it != process),
+            TraceEvent::CoreFailed { replica, .. } => drop(self.processes.remove(replica)),
             TraceEvent::MapChanged { cluster_map } => self.on_map(cluster_map),
             TraceEvent::Applied { group, entry, payload, .. } => match payload {
                 Payload::Membership { voters, .. } => {
@@ -117,18 +119,7 @@ fn evidence_of<'a>(folders: impl Iterator<Item = (&'a NodeId, &'a Inspection)>) 
 }
 
 fn copy_of(number: u64, file: &InspectedFile) -> CopyInfo {
-    let FileHeader { group, generation, replica, node, slots, .. } = file.header;
-    let replica = ReplicaInfo {
-        group,
-        generation,
-        replica,
-        votes: false,
-        position: file.summary.position,
-        configurations: vec![file.summary.configuration.clone()],
-        is_partial: !file.summary.is_complete,
-    };
-    let damage = file.damage.as_ref().map(ToString::to_string);
-    CopyInfo { file: Some(number), damage, ..CopyInfo::running(replica, slots, node) }
+    file.header.describe(number, file.summary.clone(), file.damage.as_ref())
 }
 
 /// Returns true if the partition would be recovered.
