@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_cluster::Network;
-use scatterhoard_ring::{ClusterMap, GroupId, NodeId};
+use scatterhoard_ring::{ClusterMap, GroupId, IfNeeded, NodeId};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -20,7 +20,7 @@ use crate::bind;
 use crate::config::Config;
 use crate::control::context::ControlContext;
 use crate::control::join_list::JoinList;
-use crate::control::leaving::{self, IfNeeded};
+use crate::control::leaving;
 use crate::start_error::StartError;
 use crate::storage::Storage;
 
