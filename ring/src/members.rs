@@ -46,7 +46,7 @@ pub enum MemberEvent<'a> {
 }
 
 /// Time at which a node leaves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum LeaveMode {
     /// After other nodes have taken over all of its replicas.
     Graceful,
@@ -75,7 +75,7 @@ pub fn member_change(
             }
         },
         MemberEvent::Silence { overdue, disconnected, ended } => {
-            let node = overdue.first().copied().filter(|&it| is_dispensable(map, reports, it))?;
+            let node = overdue.iter().copied().find(|&it| is_dispensable(map, reports, it))?;
             let may_return =
                 map.versions.allows(Feature::RecoveryRecords) && !ended.contains(&node);
             reaches_half(map, disconnected).then_some(match may_return {

@@ -64,7 +64,10 @@ pub(super) fn replace_unreachable(load: &ClusterLoad<'_>) -> Option<MapChange> {
             GroupId::Controller => nodes.len() >= 3,
             GroupId::Partition(_) => nodes.len() > rest.replicas.len(),
         };
-        (helps && !rest.replicas.is_empty()).then(|| load.set_placement(group, nodes))
+        // The target of a move has died, and the old voters still serve. It cannot be removed while it is the whole placement.
+        let is_abandoned = placement.nodes().all(|node| load.observed.overdue.contains(&node));
+        (helps && (is_abandoned || !rest.replicas.is_empty()))
+            .then(|| load.set_placement(group, nodes))
     })
 }
 

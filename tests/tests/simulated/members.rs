@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Liveness;
 use scatterhoard_ring::PersistenceMode;
-use scatterhoard_sim::{Cluster, Outage, ProcessState};
+use scatterhoard_sim::{Cluster, DiskFault, Outage, ProcessState};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -67,4 +67,21 @@ fn the_last_node_to_reconnect_after_a_long_outage_stays() {
     cluster.wait_until("two nodes serve", |it| it.set("k", "v").is_acked());
     cluster.wait(6 * SECOND);
     assert_eq!(cluster.members_known_to(1), 3);
+}
+
+#[test]
+fn a_node_that_dies_while_it_receives_an_only_copy_is_removed() {
+    let builder = Cluster::builder(2).replicas(1).partitions(3);
+    let mut cluster = builder.persistence(PersistenceMode::Always).build(5);
+    for key in ["a", "b", "c"] {
+        cluster.set(key, "v").acked();
+    }
+    let target = cluster.join();
+    cluster.disk(target).fail(DiskFault::NewPartitionFiles);
+    cluster.wait(3 * SECOND);
+    cluster.crash(target);
+    cluster.wait_stable();
+    for key in ["a", "b", "c"] {
+        assert_eq!(cluster.get(key).as_deref(), Some("v"));
+    }
 }
