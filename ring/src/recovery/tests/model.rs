@@ -1,22 +1,59 @@
 //! A search through all orders of a few faults and of the steps of a cluster: four machines, one partition, one write.
 //!
-//! [`decide`], [`plan`] and the changes of the map are the real ones. The [`controller`] has its own search, and a commit of Raft is one
-//! step of any quorum. One machine is slow: it joins and gets maps late, loads for long, misses entries, and its answers may be old
-//! or lost.
+//! [`decide`], [`plan`], [`next_step`], the rules of [`members`] and the changes of the map are the real ones. The [`controller`] has its
+//! own search. A commit of Raft is one step of any quorum, so a change of the voters takes up to three: learners, the joint
+//! configuration, and its end. One machine is slow: it joins and gets maps late, loads for long, misses entries, and its answers may be
+//! old or lost.
+//!
+//! Each state from which the partition can serve must also be able to settle, with all replicas and without dead members.
 //!
 //! A change of the number of replicas counts as a fault. Each single fault and some pairs are searched.
-//! `MODEL_FAULTS=2` searches all sets of that many faults.
+//! `MODEL_FAULTS=2` searches all sets of up to that many faults, and single faults without [pruning](World::prune).
 
 mod controller;
 mod world;
 
 use std::collections::{HashMap, VecDeque};
+use std::hash::{BuildHasherDefault, Hasher};
+use std::rc::Rc;
 
 use self::world::{Fault, Mistake, Rules, Step, Violation, World};
 use crate::LostMajority;
 use crate::PersistenceMode::{self, Always, EverySecond, Off};
 
 const CONTINUING: Rules = Rules { lost_majority: LostMajority::Continue, ..Rules::CURRENT };
+
+type Table<K, V> = HashMap<K, V, BuildHasherDefault<WordHasher>>;
+
+/// A state has about a hundred small fields, for which the default hasher is slow.
+#[derive(Default)]
+struct WordHasher(u64);
+
+impl Hasher for WordHasher {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) {
+        bytes.iter().for_each(|&it| self.write_u64(it.into()));
+    }
+
+    #[inline]
+    fn write_u32(&mut self, word: u32) {
+        self.write_u64(word.into());
+    }
+
+    #[inline]
+    fn write_usize(&mut self, word: usize) {
+        self.write_u64(word as u64);
+    }
+
+    #[inline]
+    fn write_u64(&mut self, word: u64) {
+        self.0 = (self.0 ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
 
 /// Returns the number of states, or the shortest way to a violation.
 fn search(
@@ -25,8 +62,8 @@ fn search(
     faults: &[Fault],
 ) -> Result<usize, (Violation, Vec<Step>)> {
     let mut world = World::new(mode, rules, faults);
-    let mut states = world.first_states();
-    let mut numbers: HashMap<_, _> = states.iter().copied().zip(0..).collect();
+    let mut states = Vec::from_iter(world.first_states().into_iter().map(Rc::new));
+    let mut numbers: Table<_, _> = states.iter().cloned().zip(0..).collect();
     let mut reached_by: Vec<Option<(usize, Step)>> = vec![None; states.len()];
     let mut repaired_from = vec![Vec::new(); states.len()];
     let way_to = |reached_by: &[Option<(usize, Step)>], number: usize| {
@@ -34,11 +71,11 @@ fn search(
         steps.map(|(_, step)| step).collect::<Vec<_>>().into_iter().rev().collect()
     };
     let mut number = 0;
-    while let Some(&state) = states.get(number) {
+    while let Some(state) = states.get(number).cloned() {
         world.check(&state).map_err(|it| (it, way_to(&reached_by, number)))?;
         for (step, next) in world.successors(&state) {
-            let next_number = *numbers.entry(next).or_insert_with(|| {
-                states.push(next);
+            let next_number = *numbers.entry(Rc::new(next)).or_insert_with_key(|next| {
+                states.push(Rc::clone(next));
                 reached_by.push(Some((number, step)));
                 repaired_from.push(Vec::new());
                 states.len() - 1
@@ -50,22 +87,35 @@ fn search(
         number += 1;
     }
 
-    let mut can_serve = Vec::from_iter(states.iter().map(|it| world.serves(it)));
-    let mut open = VecDeque::from_iter((0..states.len()).filter(|&it| can_serve[it]));
+    let can_serve = can_reach(states.iter().map(|it| world.serves(it)).collect(), &repaired_from);
+    let can_settle = can_reach(
+        states.iter().map(|it| world.is_settled(it) || world.may_stay_unsettled(it)).collect(),
+        &repaired_from,
+    );
+    for (number, state) in states.iter().enumerate() {
+        if !can_serve[number] && world.must_serve(state) {
+            return Err((Violation::NeverServes, way_to(&reached_by, number)));
+        } else if can_serve[number] && !can_settle[number] {
+            return Err((Violation::NeverSettles, way_to(&reached_by, number)));
+        }
+    }
+    Ok(states.len())
+}
+
+/// Also marks the states that reach a marked one without a further fault.
+fn can_reach(mut is_marked: Vec<bool>, repaired_from: &[Vec<usize>]) -> Vec<bool> {
+    let mut open = VecDeque::from_iter((0..is_marked.len()).filter(|&it| is_marked[it]));
     while let Some(number) = open.pop_front() {
         let earlier = repaired_from[number].iter().copied();
-        open.extend(earlier.filter(|&it| !std::mem::replace(&mut can_serve[it], true)));
+        open.extend(earlier.filter(|&it| !std::mem::replace(&mut is_marked[it], true)));
     }
-    match (0..states.len()).find(|&it| !can_serve[it] && world.must_serve(&states[it])) {
-        Some(stuck) => Err((Violation::NeverServes, way_to(&reached_by, stuck))),
-        None => Ok(states.len()),
-    }
+    is_marked
 }
 
 fn assert_safe(mode: PersistenceMode, rules: Rules, faults: &[Fault]) {
     match search(mode, rules, faults) {
         Ok(count) => println!("{mode}, {faults:?}: {count} states"),
-        Err((violation, steps)) => panic!("{mode}, {rules:?}: {violation:?} after {steps:#?}"),
+        Err((violation, steps)) => panic!("{mode}, {rules:?}: {violation:?} after {steps:?}"),
     }
 }
 
@@ -80,7 +130,7 @@ fn sets(kinds: &[Fault], count: usize) -> Vec<Vec<Fault>> {
 
 fn assert_all_sets_safe(mode: PersistenceMode) {
     let count = std::env::var("MODEL_FAULTS").map_or(1, |it| it.parse().expect("a number"));
-    for faults in sets(&Fault::ALL, count) {
+    for faults in (1..=count).flat_map(|it| sets(&Fault::ALL, it)) {
         assert_safe(mode, Rules::CURRENT, &faults);
         assert_safe(mode, CONTINUING, &faults);
     }
@@ -201,4 +251,23 @@ fn a_replica_stands_in_for_a_stopped_one_only_if_it_is_not_behind() {
         &[Fault::CleanRestart, Fault::CutOff],
         Violation::LeaderLacksWrite,
     );
+}
+
+#[test]
+fn the_dead_members_of_a_crash_loop_do_not_stay() {
+    let wrong = Rules { mistake: Some(Mistake::EachDeadMemberCounts), ..Rules::CURRENT };
+    assert_rule_needed(Off, wrong, &[Fault::CrashLoop], Violation::NeverSettles);
+}
+
+#[test]
+fn a_leaving_node_is_not_removed_before_its_handover() {
+    let wrong = Rules { mistake: Some(Mistake::RemovedBeforeHandover), ..Rules::CURRENT };
+    assert_rule_needed(Off, wrong, &[Fault::FewerReplicas, Fault::Leave], Violation::WriteInNoCopy);
+}
+
+#[test]
+fn a_recovery_relies_on_joint_configurations() {
+    let wrong = Rules { mistake: Some(Mistake::JointIsSkipped), ..Rules::CURRENT };
+    let faults = [Fault::TwoReplicas, Fault::FewerReplicas, Fault::Restart];
+    assert_rule_needed(Always, wrong, &faults, Violation::ReplacedGenerationCommits);
 }

@@ -1,9 +1,15 @@
 //! The states of the model, and their successors.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+mod members;
+mod voters;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use self::members::Event;
+use self::voters::{LeaderAction, Leadership, Membership};
+use super::Table;
 use crate::fixture::{
     apply_change, cluster_map, member, node, partition, report, set_placement, set_replicas,
     try_apply_change,
@@ -31,7 +37,7 @@ pub(super) struct Rules {
     pub(super) defers_minimum: bool,
 }
 
-/// A wrong input of the decision.
+/// A wrong input of a decision, or a wrong execution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mistake {
     OnlyLastPlacementCounts,
@@ -40,6 +46,11 @@ pub(super) enum Mistake {
     LastPositionIsIgnored,
     /// A write is confirmed as saved when one file has it.
     OneDiskConfirms,
+    /// All members seem to precede the controller's generation.
+    EachDeadMemberCounts,
+    /// A leaving node overlooks its replica while its map shows it as active.
+    RemovedBeforeHandover,
+    JointIsSkipped,
 }
 
 impl Rules {
@@ -79,6 +90,8 @@ pub(super) enum Fault {
     CutOff,
     /// The cluster begins with two replicas.
     TwoReplicas,
+    /// As `Kill`, and three more processes join under other names and die.
+    CrashLoop,
 }
 
 impl Fault {
@@ -117,7 +130,14 @@ pub(super) enum Step {
     Retire(usize),
     Recover(NodeId),
     Write(u8),
-    Reconfigure(u8),
+    AddLearners(u8),
+    ReplaceVoters(u8),
+    FinishChange(u8),
+    CatchUp(u8),
+    RequestLeave(usize),
+    Stop(usize),
+    RemoveSilent,
+    Forget,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -128,6 +148,8 @@ pub(super) enum Violation {
     LeaderLacksWrite,
     WriteInNoCopy,
     NeverServes,
+    /// It can serve, but keeps a dead member or lacks a replica for ever.
+    NeverSettles,
     /// Although nothing has failed.
     RejectsWrites,
 }
@@ -172,6 +194,8 @@ enum Health {
     Up,
     Down,
     Destroyed,
+    /// It has stopped after leaving, and reported its end.
+    Left,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -179,6 +203,8 @@ struct Machine {
     /// The last digit is that of the machine, the others count its restarts.
     process: NodeId,
     health: Health,
+    has_joined: bool,
+    is_leaving: bool,
     map: Number,
     replica: Option<Open>,
     file: Option<File>,
@@ -190,6 +216,11 @@ impl Machine {
     /// All processes that it has run.
     fn processes(self) -> impl Iterator<Item = NodeId> {
         (self.process.number() % 10..=self.process.number()).step_by(10).map(node)
+    }
+
+    /// Without the fields that its answer to a collection does not show.
+    fn answer(self) -> Self {
+        Self { map: 0, has_joined: true, is_leaving: false, ..self }
     }
 
     fn running(self) -> Option<Open> {
@@ -231,19 +262,54 @@ pub(super) struct State {
     /// That of the last step.
     violation: Option<Violation>,
     faults_done_bits: u8,
-    /// True if a machine has failed while the partition had fewer than three voters.
+    /// True if a machine has failed while the partition had fewer than three voters, or a joint configuration. In that, a
+    /// restarted node still has the file of its old voter, but a machine has only one file.
     has_failed_early: bool,
+}
+
+impl State {
+    /// Closes the gaps between the indexes of each generation. Only their order matters.
+    fn renumber_entries(&mut self) {
+        let mut used = [0_u64; 16];
+        self.for_each_log(|it| used[it.generation.number() as usize] |= 1 << it.index);
+        self.for_each_log(|it| {
+            let earlier = used[it.generation.number() as usize] & ((1 << it.index) - 1);
+            it.index = 1 + earlier.count_ones() as u8;
+        });
+    }
+
+    fn for_each_log(&mut self, mut visit: impl FnMut(&mut Data)) {
+        for Machine { replica, file, last, .. } in
+            self.machines.iter_mut().chain(&mut self.old_answer)
+        {
+            let open = replica.as_mut().and_then(|it| it.data.as_mut());
+            open.into_iter()
+                .chain(file.as_mut().map(|it| &mut it.data))
+                .chain(last)
+                .for_each(&mut visit);
+        }
+    }
+
+    /// The set of such machines.
+    fn bits(&self, is_in_set: impl Fn(&Machine) -> bool) -> u8 {
+        (0..).zip(&self.machines).map(|(at, it)| u8::from(is_in_set(it)) << at).sum()
+    }
 }
 
 pub(super) struct World {
     mode: PersistenceMode,
     rules: Rules,
     faults: Vec<Fault>,
+    is_exhaustive: bool,
     maps: Vec<Rc<ClusterMap>>,
-    map_numbers: HashMap<String, Number>,
-    changed: HashMap<(Number, String), Option<Number>>,
-    planned: HashMap<(Number, Option<Number>, u8), Number>,
-    memberships: Vec<Configuration>,
+    memberships: Vec<Membership>,
+    // The results of the real code, by its input. Most states share that with many others.
+    map_numbers: Table<Vec<u8>, Number>,
+    changed: Table<(Number, Vec<u8>), Option<Number>>,
+    planned: Table<(Number, Option<Number>, u8, u8), Number>,
+    decided: Table<(Number, [Option<Machine>; 4]), Decision>,
+    leader_actions: Table<Leadership, LeaderAction>,
+    member_changes: Table<(Number, Option<Number>, Event), Number>,
 }
 
 impl World {
@@ -252,10 +318,14 @@ impl World {
             mode,
             rules,
             faults: faults.to_vec(),
+            is_exhaustive: faults.len() == 1 && std::env::var_os("MODEL_FAULTS").is_some(),
             maps: Vec::new(),
-            map_numbers: HashMap::new(),
-            changed: HashMap::new(),
-            planned: HashMap::new(),
+            map_numbers: Table::default(),
+            changed: Table::default(),
+            planned: Table::default(),
+            decided: Table::default(),
+            leader_actions: Table::default(),
+            member_changes: Table::default(),
             memberships: Vec::new(),
         }
     }
@@ -288,8 +358,16 @@ impl World {
         let machines = [1, 2, 3, 4].map(node).map(|process| {
             let open = |id| Open { id, generation, phase: Phase::Running, data };
             let replica = placement.replica_on(process).map(open);
-            let mut machine =
-                Machine { process, health: Health::Up, map, replica, file: None, last: None };
+            let mut machine = Machine {
+                process,
+                health: Health::Up,
+                has_joined: true,
+                is_leaving: false,
+                map,
+                replica,
+                file: None,
+                last: None,
+            };
             self.save(&mut machine, false);
             machine
         });
@@ -324,7 +402,12 @@ impl World {
         let destroyed = state.machines.iter().filter(|it| it.health == Health::Destroyed);
         let keeps_all = self.mode == PersistenceMode::Always
             && destroyed.count() <= usize::from(!state.is_write_unreplicated);
-        if keeps_all && state.write == Write::Gone { Err(Violation::WriteInNoCopy) } else { Ok(()) }
+        let is_planned = self.faults.iter().all(|&it| it.changes_replicas() || it == Fault::Leave);
+        if (keeps_all || is_planned) && state.write == Write::Gone {
+            Err(Violation::WriteInNoCopy)
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn serves(&self, state: &State) -> bool {
@@ -359,34 +442,80 @@ impl World {
     pub(super) fn successors(&mut self, state: &State) -> Vec<(Step, State)> {
         let mut steps = Vec::new();
         self.add_faults(state, &mut steps);
-        self.add_controller_steps(state, &mut steps);
-        self.add_slow_steps(state, &mut steps);
-        self.add_commits(state, &mut steps);
+        let quorums = self.quorums(state);
+        let reported = quorums.iter().map(|(_, leader)| *leader).max().map(|it| it.membership);
+        self.add_controller_steps(state, reported, &mut steps);
+        self.add_member_steps(state, reported, &mut steps);
+        self.add_slow_steps(state, reported, &mut steps);
+        for (bits, leader) in quorums {
+            if state.write == Write::Unsent && self.accepts_writes(state, leader) {
+                self.add_writes(
+                    state,
+                    bits,
+                    Data { index: leader.index + 1, ..leader },
+                    &mut steps,
+                );
+            }
+            self.add_leader_steps(state, bits, leader, &mut steps);
+        }
         self.add_decisions(state, &mut steps);
+        steps.retain(|(_, next)| next != state);
+        if !self.is_exhaustive && state.faults_done_bits.count_ones() as usize == self.faults.len()
+        {
+            self.prune(state, &mut steps);
+        }
+        steps.dedup_by_key(|(_, next)| *next);
         for (_, next) in &mut steps {
             for at in MACHINES.into_iter().filter(|&at| at != state.slow) {
-                next.map = self.admit(next.map, next.machines[at]);
+                self.admit(next, at);
             }
             // A collection ends if an answer shows a newer map.
             next.old_answer = next.old_answer.filter(|_| next.map == state.map);
-            for at in MACHINES.into_iter().filter(|&at| at != next.slow) {
-                self.adopt(&mut next.machines[at], next.map);
+            for at in MACHINES.into_iter().filter(|&at| at != state.slow) {
+                self.adopt(next, at);
                 self.finish_loading(&mut next.machines[at]);
             }
             let has_write = next.machines.iter().flat_map(|it| it.data()).any(|it| it.has_write);
             if next.write == Write::Acknowledged && !has_write {
                 next.write = Write::Gone;
             }
+            next.renumber_entries();
         }
         steps
+    }
+
+    /// Leaves out orders after the last fault. The slow machine gets each map at once while the others commit without it, and
+    /// members without a running replica end only between changes of the placement and the voters.
+    fn prune(&self, state: &State, steps: &mut Vec<(Step, State)>) {
+        use Step::{
+            AddLearners, FinishChange, Forget, Plan, RemoveSilent, ReplaceVoters, SlowGetsMap,
+        };
+        let is_bystander = || {
+            state.old_answer.is_none()
+                && !self.faults.contains(&Fault::CutOff)
+                && !state.machines[state.slow].is_leaving
+                && self.quorums(state).iter().any(|(bits, _)| bits >> state.slow & 1 == 0)
+        };
+        let is_change =
+            |step| matches!(step, Plan | AddLearners(_) | ReplaceVoters(_) | FinishChange(_));
+        if steps.iter().any(|it| matches!(it.0, SlowGetsMap)) && is_bystander() {
+            steps.retain(|it| matches!(it.0, SlowGetsMap));
+        } else if steps.iter().any(|it| is_change(it.0)) {
+            steps.retain(|it| match it.0 {
+                RemoveSilent | Forget => false,
+                Step::RequestLeave(at) | Step::Stop(at) => state.machines[at].replica.is_some(),
+                _ => true,
+            });
+        }
     }
 
     fn add_faults(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
         let is_done = |index: usize| state.faults_done_bits >> index & 1 == 1;
         let newest = state.machines.iter().flat_map(|it| it.data()).max();
         let generation = self.map(state.map).partitions[&ID].generation;
-        let is_complete =
-            newest.is_some_and(|it| it.generation == generation && self.voters(it).len() >= 3);
+        let is_complete = newest.is_some_and(|it| {
+            it.generation == generation && self.voters_count(it) >= 3 && self.halves(it).len() == 1
+        });
         for (index, fault) in self.faults.clone().into_iter().enumerate() {
             if is_done(index) || (0..index).any(|it| !is_done(it) && self.faults[it] == fault) {
                 continue;
@@ -410,7 +539,13 @@ impl World {
             .replica
             .filter(|it| has_positions && it.phase != Phase::Loading)
             .and_then(|it| it.data);
-        let restarted = Machine { process: node(before.process.number() + 10), last, ..before };
+        let restarted = Machine {
+            process: node(before.process.number() + 10),
+            has_joined: false,
+            is_leaving: false,
+            last,
+            ..before
+        };
         let (after, files) = match fault {
             Fault::Restart => (restarted, vec![before.file, synced.file]),
             Fault::RestartTwo => {
@@ -430,26 +565,18 @@ impl World {
             Fault::LoseDisk => (Machine { health: Health::Destroyed, ..before }, vec![None]),
             Fault::MoreReplicas => return self.change_replicas(state, 3, 2),
             Fault::FewerReplicas => return self.change_replicas(state, 1, 1),
-            Fault::Remove if !self.has_begun(&state) => return Vec::new(),
-            Fault::Leave | Fault::Remove => {
-                let change = match fault {
-                    Fault::Leave => MapChange::MarkLeaving { node: before.process },
-                    _ => MapChange::RemoveMember { node: before.process },
-                };
-                let changed = self.apply(state.map, &change);
-                return Vec::from_iter(changed.map(|map| State { map, ..state }));
+            Fault::Remove => return Vec::from_iter(self.remove_running(state, at)),
+            Fault::Leave => return Vec::from_iter(self.begin_leaving(state, at)),
+            Fault::CrashLoop => {
+                state.map = self.with_dead_members(state.map);
+                return self.strike(state, Fault::Kill, at);
             }
         };
         if fault == Fault::LoseDisk {
-            for node in before.processes() {
-                for change in [MapChange::RemoveMember { node }, MapChange::ForgetRemoved { node }]
-                {
-                    state.map = self.apply(state.map, &change).unwrap_or(state.map);
-                }
-            }
+            state.map = self.without_ended(state.map, before);
         }
         let with_file = |file| {
-            state.machines[at] = Machine { replica: None, file, ..after };
+            state.machines[at] = Machine { replica: None, map: 0, file, ..after };
             state
         };
         files.into_iter().map(with_file).collect()
@@ -474,36 +601,21 @@ impl World {
         vec![State { map, ..state }]
     }
 
-    /// Returns true if the controller may have a report of the current generation. It removes no member without one.
-    fn has_begun(&self, state: &State) -> bool {
-        let generation = self.map(state.map).partitions[&ID].generation;
-        let running = state.machines.iter().filter_map(|it| it.running()?.data);
-        running.map(|it| it.generation).max() == Some(generation)
-    }
-
-    /// The map with the process of this machine.
-    fn admit(&mut self, number: Number, machine: Machine) -> Number {
-        let map = self.map(number);
-        if machine.health != Health::Up || map.lists(machine.process) {
-            return number;
-        }
-        let member = process(machine.process);
-        let replaces = machine.processes().find(|it| map.members.contains_key(it));
-        let inherits = machine.processes().collect();
-        self.apply(number, &MapChange::AddMemberWithFolder { member, replaces, inherits }).unwrap()
-    }
-
-    fn add_controller_steps(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
-        let joined = self.admit(state.map, state.machines[state.slow]);
-        steps.push((Step::SlowJoins, State { map: joined, ..*state }));
-        let map = self.map(state.map);
-        let up = MACHINES.into_iter().filter(|&at| {
-            let Machine { process, health, .. } = state.machines[at];
-            health == Health::Up && map.members.contains_key(&process)
-        });
-        let up_bits = up.map(|at| 1 << at).sum();
-        let reported = self.quorums(state).iter().map(|(_, leader)| *leader).max();
-        let map = self.plan(state.map, reported.map(|it| it.membership), up_bits);
+    fn add_controller_steps(
+        &mut self,
+        state: &State,
+        reported: Option<Number>,
+        steps: &mut Vec<(Step, State)>,
+    ) {
+        let mut joined = *state;
+        self.admit(&mut joined, state.slow);
+        steps.push((Step::SlowJoins, joined));
+        let up_bits = state.bits(|it| it.health == Health::Up && it.has_joined);
+        // An overdue member is removed before anything is planned, unless it is the whole placement.
+        let down_bits = state.bits(|it| it.health == Health::Down);
+        let stays =
+            self.map(state.map).partitions[&ID].placement.nodes().all(|it| is_on(down_bits, it));
+        let map = self.plan(state.map, reported, up_bits, if stays { down_bits } else { 0 });
         steps.push((Step::Plan, State { map, ..*state }));
         // Only a later fault can show the effect.
         if state.faults_done_bits.count_ones() as usize != self.faults.len() {
@@ -531,26 +643,35 @@ impl World {
     }
 
     fn report(&self, map: &ClusterMap, membership: Number) -> LeaderReport {
-        let Configuration { epoch, halves } = &self.memberships[membership as usize];
+        let Membership { configuration: Configuration { epoch, halves }, nodes } =
+            &self.memberships[membership as usize];
         let voters = BTreeSet::from_iter(halves[0].keys().copied());
         let (epoch, leader) = (*epoch, *voters.first().unwrap());
         let settled = report(map.partitions[&ID].generation, &map.partitions[&ID].placement);
-        LeaderReport { epoch, leader, voters, ..settled }
+        let learners = nodes.keys().copied().filter(|it| !voters.contains(it)).collect();
+        LeaderReport { epoch, leader, voters, learners, ..settled }
     }
 
-    /// The map after the next planned change of the partition, or of the minimum.
-    fn plan(&mut self, number: Number, reported: Option<Number>, up_bits: u8) -> Number {
-        if let Some(&planned) = self.planned.get(&(number, reported, up_bits)) {
+    /// The map after the next planned change of the partition or of the minimum, and those of the controller before it.
+    fn plan(
+        &mut self,
+        number: Number,
+        reported: Option<Number>,
+        up_bits: u8,
+        overdue_bits: u8,
+    ) -> Number {
+        if let Some(&planned) = self.planned.get(&(number, reported, up_bits, overdue_bits)) {
             return planned;
         }
         let mut map = ClusterMap::clone(&self.map(number));
         let known = BTreeSet::from_iter(map.members.keys().copied());
-        let is_up = |node: &NodeId| up_bits >> (node.number() % 10 - 1) & 1 == 1;
+        let is_up = |node: &NodeId| is_on(up_bits, *node);
         let alive = known.iter().copied().filter(is_up).collect();
         let leaving = map.members.values().filter(|it| it.state == MemberState::Leaving);
         let departing = leaving.map(|it| it.node).collect();
         let silent = known.iter().copied().filter(|it| !is_up(it)).collect();
-        let observed = Observed { alive, known, silent, departing, ..Observed::default() };
+        let overdue = known.iter().copied().filter(|&it| is_on(overdue_bits, it)).collect();
+        let observed = Observed { overdue, alive, known, silent, departing, ..Observed::default() };
         let before = map.partitions[&ID].clone();
         let mut reports =
             LeaderReports::from_iter(reported.map(|it| (GROUP, self.report(&map, it))));
@@ -566,33 +687,42 @@ impl World {
             let Some(change) = plan(&seen, &reports, &observed) else { break };
             apply_change(&mut map, change);
         }
-        let planned = if is_same(&map) { number } else { self.number_of(map) };
-        self.planned.insert((number, reported, up_bits), planned);
+        let planned = self.number_of(map);
+        self.planned.insert((number, reported, up_bits, overdue_bits), planned);
         planned
     }
 
-    fn add_slow_steps(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
+    fn add_slow_steps(
+        &mut self,
+        state: &State,
+        reported: Option<Number>,
+        steps: &mut Vec<(Step, State)>,
+    ) {
         let (mut informed, mut loaded) = (*state, *state);
-        self.adopt(&mut informed.machines[state.slow], state.map);
+        self.adopt(&mut informed, state.slow);
         self.finish_loading(&mut loaded.machines[state.slow]);
         steps.extend([(Step::SlowGetsMap, informed), (Step::SlowHasLoaded, loaded)]);
         // A collection begins only for a group without a leader.
-        if state.old_answer.is_none() && self.quorums(state).is_empty() {
-            let old_answer = Some(state.machines[state.slow]);
+        if state.old_answer.is_none() && reported.is_none() {
+            let old_answer = Some(state.machines[state.slow].answer());
             steps.push((Step::SlowAnswers, State { old_answer, ..*state }));
         }
     }
 
-    /// Closes a replica of a replaced generation, and opens the one that the map has for this process.
-    fn adopt(&mut self, machine: &mut Machine, number: Number) {
-        if machine.health != Health::Up || machine.map == number {
+    /// Closes a replica that is removed or of a replaced generation, and opens the one that the map has for this process.
+    fn adopt(&mut self, state: &mut State, at: usize) {
+        let map = self.map(state.map);
+        let partition = &map.partitions[&ID];
+        let is_removed = state.machines[at]
+            .replica
+            .is_some_and(|it| self.is_removed(state, &partition.placement, it.id));
+        let machine = &mut state.machines[at];
+        if machine.health != Health::Up || machine.map == state.map && !is_removed {
             return;
         }
-        machine.map = number;
-        let map = self.map(number);
-        let partition = &map.partitions[&ID];
+        machine.map = state.map;
         let (generation, best) = (partition.generation, machine.data().max());
-        machine.replica = machine.replica.filter(|it| it.generation == generation);
+        machine.replica = machine.replica.filter(|it| it.generation == generation && !is_removed);
         let Some(id) = partition.placement.replica_on(machine.process) else { return };
         if machine.replica.is_some() {
             return;
@@ -614,42 +744,9 @@ impl World {
         }
     }
 
-    fn add_commits(&mut self, state: &State, steps: &mut Vec<(Step, State)>) {
-        for (bits, leader) in self.quorums(state) {
-            let appended = Data { index: leader.index + 1, ..leader };
-            if state.write == Write::Unsent && self.accepts_writes(state, leader) {
-                self.add_writes(state, bits, appended, steps);
-            }
-            let open = Vec::from_iter(in_set(state, bits).filter_map(Machine::running));
-            let is_leader = |it: &Machine| it.running().is_some_and(|it| it.data == Some(leader));
-            let newest = in_set(state, bits).filter(is_leader).map(|it| self.map(it.map));
-            let map = newest.max_by_key(|it| it.epoch).unwrap();
-            let (placement, voters) = (&map.partitions[&ID].placement, self.voters(leader).clone());
-            let is_present = |id| open.iter().any(|it| it.id == id);
-            // Learners that are late are left out, unless that would reduce the voters.
-            let membership =
-                self.membership(placement, |id| voters.contains_key(&id) || is_present(id));
-            let changed = Data { membership, ..appended };
-            let new_voters = self.voters(changed);
-            if placement.epoch >= self.memberships[leader.membership as usize].epoch
-                && membership != leader.membership
-                && new_voters.len() >= voters.len().min(placement.replicas.len())
-                && 2 * new_voters.keys().filter(|&&id| is_present(id)).count() > new_voters.len()
-            {
-                let mut next = self.commit(state, bits, changed);
-                for machine in &mut next.machines {
-                    let is_removed =
-                        |it: &Open| it.data == Some(changed) && placement.node_of(it.id).is_none();
-                    machine.replica = machine.replica.filter(|it| !is_removed(it));
-                }
-                steps.push((Step::Reconfigure(bits), next));
-            }
-        }
-    }
-
     fn add_writes(&self, state: &State, bits: u8, entry: Data, steps: &mut Vec<(Step, State)>) {
         let mut next = self.commit(state, bits, Data { has_write: true, ..entry });
-        let is_sole = self.voters(entry).len() == 1;
+        let is_sole = self.voters_count(entry) == 1;
         next.write = Write::Acknowledged;
         next.is_write_unreplicated = is_sole
             && (entry.generation == Generation::new(1)
@@ -676,8 +773,8 @@ impl World {
         for at in MACHINES.into_iter().filter(|at| bits >> at & 1 == 1) {
             let machine = &mut next.machines[at];
             let open = machine.replica.as_mut().unwrap();
-            // A learner gets its data when it becomes a voter.
-            if open.data.is_none() && !self.voters(data).contains_key(&open.id) {
+            // A learner gets its data when it becomes a voter, and a removed voter may miss its removal.
+            if !self.halves(data).iter().any(|it| it.contains_key(&open.id)) {
                 continue;
             }
             let is_first = open.data.replace(data).is_none();
@@ -690,27 +787,27 @@ impl World {
 
     /// The sets of machines that can commit together, with and without the slow one. Each has its longest log.
     fn quorums(&self, state: &State) -> Vec<(u8, Data)> {
-        let running = state.machines.map(Machine::running);
-        let generations = BTreeSet::from_iter(running.iter().flatten().map(|it| it.generation));
-        let quorum = |(generation, without): (Generation, Option<usize>)| {
-            let takes_part = |&at: &usize| {
-                Some(at) != without && running[at].is_some_and(|it| it.generation == generation)
-            };
-            let all = || MACHINES.into_iter().filter(takes_part);
-            let leader = all().filter_map(|at| running[at]?.data).max()?;
-            let voters = self.voters(leader);
-            let votes = all().filter_map(|at| voters.get(&running[at]?.id));
-            (2 * votes.count() > voters.len()).then(|| (all().map(|at| 1 << at).sum(), leader))
-        };
         // Before it is cut off, the slow machine may commit the write with only one of the others.
         let may_lag = self.faults.contains(&Fault::CutOff) && state.write == Write::Unsent;
-        let left_out = [None, Some(state.slow)].into_iter().chain(may_lag.then_some(Some(1)));
-        let sets = generations.into_iter().flat_map(|it| left_out.clone().map(move |at| (it, at)));
-        sets.filter_map(quorum).collect()
+        let left_out = [0, 1 << state.slow, u8::from(may_lag) << 1];
+        let (mut quorums, mut tried_sets) = (Vec::new(), 0_u16);
+        for Open { generation, .. } in state.machines.iter().filter_map(|it| it.running()) {
+            let all = state.bits(|it| it.running().is_some_and(|it| it.generation == generation));
+            for bits in left_out.map(|it| all & !it) {
+                if tried_sets >> bits & 1 == 0 {
+                    let leader = in_set(state, bits).filter_map(|it| it.replica?.data).max();
+                    quorums.extend(
+                        leader.filter(|&it| self.is_quorum(state, bits, it)).map(|it| (bits, it)),
+                    );
+                }
+                tried_sets |= 1 << bits;
+            }
+        }
+        quorums
     }
 
     fn accepts_writes(&self, state: &State, leader: Data) -> bool {
-        let (map, count) = (self.map(state.map), self.voters(leader).len());
+        let (map, count) = (self.map(state.map), self.voters_count(leader));
         count >= map.settings.replicas_min.into()
             && !map.holds_writes(GROUP)
             && (!self.rules.awaits_voters
@@ -722,22 +819,34 @@ impl World {
         let (map, after) = (self.map(state.map), State { old_answer: None, ..*state });
         let slow_answers = [None, Some(state.old_answer.unwrap_or(state.machines[state.slow]))];
         for slow_answer in slow_answers {
-            let others = MACHINES.into_iter().filter(|&at| at != state.slow);
-            let answers = others.map(|at| state.machines[at]).chain(slow_answer);
-            let answers = Vec::from_iter(answers.filter(|it| it.health == Health::Up));
-            let (mut seen, mut evidence) = (Rc::clone(&map), self.evidence(&map, &answers));
-            if let Some(mistake) = self.rules.mistake {
-                falsify(mistake, Rc::make_mut(&mut seen), &mut evidence);
-            }
-            self.execute(&after, &map, &evidence, decide(&seen, GROUP, &evidence).unwrap(), steps);
+            let mut answers = state.machines.map(Some);
+            answers[state.slow] = slow_answer;
+            let answers =
+                answers.map(|it| it.filter(|it| it.health == Health::Up).map(Machine::answer));
+            let decision = self.decide(state.map, answers);
+            self.execute(&after, &map, &answers, decision, steps);
         }
         steps.push((Step::Waits, after));
     }
 
-    fn evidence(&self, map: &ClusterMap, answers: &[Machine]) -> Evidence {
+    fn decide(&mut self, number: Number, answers: [Option<Machine>; 4]) -> Decision {
+        if let Some(decision) = self.decided.get(&(number, answers)) {
+            return decision.clone();
+        }
+        let mut map = self.map(number);
+        let mut evidence = self.evidence(&map, &answers);
+        if let Some(mistake) = self.rules.mistake {
+            falsify(mistake, &mut map, &mut evidence);
+        }
+        let decision = decide(&map, GROUP, &evidence).unwrap();
+        self.decided.insert((number, answers), decision.clone());
+        decision
+    }
+
+    fn evidence(&self, map: &ClusterMap, answers: &[Option<Machine>]) -> Evidence {
         let long = Duration::from_secs(3600);
         let mut evidence = Evidence { leaderless_for: long, ..Evidence::default() };
-        for machine in answers {
+        for machine in answers.iter().flatten() {
             let Machine { process, replica, file, .. } = *machine;
             evidence.ended.extend(machine.processes().filter(|&it| it != process && map.lists(it)));
             if map.lists(process) {
@@ -777,7 +886,7 @@ impl World {
         data: Option<Data>,
         phase: Phase,
     ) -> ReplicaInfo {
-        let membership = |it: Data| self.memberships[it.membership as usize].clone();
+        let membership = |it: Data| self.memberships[it.membership as usize].configuration.clone();
         ReplicaInfo {
             group: GROUP,
             generation,
@@ -794,7 +903,7 @@ impl World {
         &mut self,
         state: &State,
         map: &ClusterMap,
-        evidence: &Evidence,
+        answers: &[Option<Machine>],
         decision: Decision,
         steps: &mut Vec<(Step, State)>,
     ) {
@@ -818,9 +927,9 @@ impl World {
             }
             Decision::Recover(survivor) | Decision::RecoverWithLoss(survivor) => {
                 let generation = Generation::new(map.partitions[&ID].generation.number() + 1);
-                let mut members =
-                    evidence.replicas.keys().filter(|it| map.members.contains_key(it));
-                let Some(survivor) = survivor.or_else(|| members.next().copied()) else { return };
+                let nodes = answers.iter().flatten().map(|it| it.process);
+                let lowest = nodes.filter(|it| map.members.contains_key(it)).min();
+                let Some(survivor) = survivor.or(lowest) else { return };
                 let change = match self.rules.version {
                     ..4 => MapChange::RecoverPartition { partition: ID, generation, survivor },
                     4.. => MapChange::RecoverAndHold {
@@ -861,8 +970,10 @@ impl World {
         let runs =
             |node| state.machines.iter().any(|it| it.process == node && it.health == Health::Up);
         let newest = state.machines.iter().flat_map(|it| it.data()).max();
-        let has_live_majority = newest.map(|it| self.voters(it)).is_some_and(|voters| {
-            2 * voters.values().filter(|&&it| runs(it)).count() > voters.len()
+        let has_live_majority = newest.is_some_and(|data| {
+            self.halves(data)
+                .iter()
+                .all(|voters| 2 * voters.values().filter(|&&it| runs(it)).count() > voters.len())
         });
         match self.mode {
             PersistenceMode::Always => false,
@@ -882,7 +993,7 @@ impl World {
     }
 
     fn number_of(&mut self, map: ClusterMap) -> Number {
-        *self.map_numbers.entry(format!("{map:?}")).or_insert_with(|| {
+        *self.map_numbers.entry(map.encode()).or_insert_with(|| {
             self.maps.push(Rc::new(map));
             Number::try_from(self.maps.len() - 1).unwrap()
         })
@@ -890,7 +1001,7 @@ impl World {
 
     /// `None`: the change is rejected.
     fn apply(&mut self, number: Number, change: &MapChange) -> Option<Number> {
-        let key = (number, format!("{change:?}"));
+        let key = (number, change.encode());
         if let Some(&changed) = self.changed.get(&key) {
             return changed;
         }
@@ -899,29 +1010,14 @@ impl World {
         self.changed.insert(key, changed);
         changed
     }
-
-    /// The membership that has these replicas of a placement.
-    fn membership(&mut self, placement: &Placement, votes: impl Fn(ReplicaId) -> bool) -> Number {
-        let voters = placement.replicas.iter().filter(|it| votes(it.id));
-        let halves = vec![voters.map(|it| (it.id, it.node)).collect()];
-        let membership = Configuration { epoch: placement.epoch, halves };
-        let index = self.memberships.iter().position(|it| *it == membership).unwrap_or_else(|| {
-            self.memberships.push(membership);
-            self.memberships.len() - 1
-        });
-        Number::try_from(index).unwrap()
-    }
-
-    fn voters(&self, data: Data) -> &BTreeMap<ReplicaId, NodeId> {
-        &self.memberships[data.membership as usize].halves[0]
-    }
 }
 
-fn falsify(mistake: Mistake, map: &mut ClusterMap, evidence: &mut Evidence) {
+fn falsify(mistake: Mistake, map: &mut Rc<ClusterMap>, evidence: &mut Evidence) {
     match mistake {
         Mistake::OnlyLastPlacementCounts => {
             let count_min = map.partitions[&ID].placement.replicas.len();
-            map.recovery
+            Rc::make_mut(map)
+                .recovery
                 .voters
                 .insert(ID, PossibleVoters { count_min, ..PossibleVoters::default() });
         }
@@ -930,11 +1026,16 @@ fn falsify(mistake: Mistake, map: &mut ClusterMap, evidence: &mut Evidence) {
                 .ended
                 .extend(map.members.keys().filter(|it| !evidence.replicas.contains_key(it)));
         }
-        Mistake::SettingIsIgnored => map.recovery.lost_majority = LostMajority::Continue,
+        Mistake::SettingIsIgnored => {
+            Rc::make_mut(map).recovery.lost_majority = LostMajority::Continue
+        }
         Mistake::LastPositionIsIgnored => {
             evidence.last_positions.values_mut().for_each(|it| it.logs[0].2.index = 0);
         }
-        Mistake::OneDiskConfirms => {}
+        Mistake::OneDiskConfirms
+        | Mistake::EachDeadMemberCounts
+        | Mistake::RemovedBeforeHandover
+        | Mistake::JointIsSkipped => {}
     }
 }
 
@@ -944,4 +1045,9 @@ fn process(id: NodeId) -> Member {
 
 fn in_set(state: &State, bits: u8) -> impl Iterator<Item = Machine> {
     MACHINES.into_iter().filter(move |at| bits >> at & 1 == 1).map(|at| state.machines[at])
+}
+
+/// Returns true if the process is one of these machines.
+fn is_on(bits: u8, process: NodeId) -> bool {
+    bits >> (process.number() % 10 - 1) & 1 == 1
 }
