@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use crate::copy::Interrupted;
 use crate::copy::tap::{Tap, Taps};
 use crate::lease::AtomicLease;
-use crate::raft::{LogEntry, LogId, Membership, Payload, Types, Vote};
+use crate::raft::{LogEntry, LogId, Membership, Payload, SnapshotMeta, Types, Vote};
 use crate::replica::position;
 
 /// Maximum size of the entries in one message to a follower. A single larger entry is sent alone.
@@ -83,12 +83,13 @@ pub(crate) struct LogSize {
 }
 
 impl Log {
-    /// An empty log whose first entry follows this one.
+    /// An empty log whose first entry follows this state.
     pub(crate) fn starting_after(
-        purged: Option<LogId>,
+        initial: Option<&SnapshotMeta>,
         replica: ReplicaId,
         lease: Arc<AtomicLease>,
     ) -> Self {
+        let purged = initial.and_then(|meta| meta.last_log_id);
         let lease = Some((replica, lease));
         Self(Arc::new(Mutex::new(Inner { purged, lease, ..Inner::default() })), Arc::default())
     }

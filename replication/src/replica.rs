@@ -229,8 +229,7 @@ impl RaftReplica {
     ) -> Arc<Self> {
         let initial = origin.map(reshape::initial_state);
         let lease = Arc::new(AtomicLease::new(Instant::now()));
-        let purged = initial.as_ref().and_then(|meta| meta.last_log_id);
-        let log = Log::starting_after(purged, spec.replica, Arc::clone(&lease));
+        let log = Log::starting_after(initial.as_ref(), spec.replica, Arc::clone(&lease));
         let health = LeaderHealth::new(unfit_nodes, Instant::now());
         let (incarnation, replica) = (spec.incarnation(), spec.replica);
         let applier = Applier::new(incarnation, replica, Arc::clone(&state_machine), initial);
@@ -251,6 +250,7 @@ impl RaftReplica {
         if let Some(origin) = origin {
             failpoints::emit(|| TraceEvent::OpenedChild { group: incarnation, replica, origin });
         }
+
         let config = raft::config(spec.timers);
         let raft = executor
             .scope(Raft::new(spec.replica, config, senders.clone(), log.clone(), applier))

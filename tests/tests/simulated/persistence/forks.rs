@@ -413,7 +413,8 @@ fn judged_sets(cluster: &mut Cluster, node: usize) -> Vec<SimDisk> {
     cluster.wait_for_old_files_deleted();
     let disk = cluster.disk(node);
     let is_kept = |name: &String| name.ends_with(char::is_numeric);
-    cluster.wait_until("the sets are judged", |_| disk.sets().unwrap().iter().all(is_kept));
+    cluster
+        .wait_until("the sets are judged", |_| disk.sets().is_ok_and(|it| it.iter().all(is_kept)));
     disk.sets_aside()
 }
 
