@@ -131,6 +131,23 @@ impl Deployment {
         self.running().into_iter().any(|(other, at)| other != node && leads_to(list, at))
     }
 
+    /// The reason for which it may wait for an operator when all its nodes run.
+    pub(crate) fn deliberate_wait(&self) -> Option<&'static str> {
+        let machines = || self.machines.values();
+        let is_silent = |peer: &Peer| match peer {
+            Peer::Advertised(at) | Peer::Second(at) => machines().all(|it| it.address != *at),
+            Peer::Name(name) => {
+                name != self.name && self.machines.keys().all(|&it| self.pod_name(it) != *name)
+            }
+        };
+        if machines().filter(|it| !it.is_new).count() == 1
+            && machines().flat_map(|it| &it.join).any(is_silent)
+        {
+            return Some("a single node has a silent address in --join");
+        }
+        self.promises.deliberate_wait(&self.nodes())
+    }
+
     pub(crate) fn launch(&self, node: usize) -> Launch {
         let Machine { address, volume, join, .. } = self.machines[&node].clone();
         let owner = |identity| match identity {

@@ -181,6 +181,8 @@ impl Run<'_> {
 
     fn drain(&mut self, side: usize, node: usize) {
         self.sides[side].machine(node).is_draining = true;
+        // It empties its folder when it has left.
+        self.sides[side].machine(node).is_new = true;
         let staying_count = self.sides[side].machines.values().filter(|it| !it.is_draining).count();
         if staying_count < self.setup.replicas_min {
             self.add_node(side);

@@ -25,7 +25,7 @@ impl Run<'_> {
             if self.pass_until(self.patience(), |it| it.sides[side].promises.is_whole()) {
                 return true;
             }
-            match self.sides[side].promises.deliberate_wait(&self.sides[side].nodes()) {
+            match self.sides[side].deliberate_wait() {
                 Some(reason) => self.report.count(&reason.replace(',', ""), 1),
                 None => self.fail(side, Check::Repair, "it does not repair itself"),
             }

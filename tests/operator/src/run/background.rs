@@ -83,9 +83,10 @@ impl Run<'_> {
         let replies = self.site.call(machine.address, &commands, timeout).unwrap_or_default();
         for (at, key) in keys.into_iter().enumerate() {
             let expect = match cluster.promises.is_given_up(node) {
+                _ if replies.get(at).is_none_or(|it| it != "OK") => Expect::Any,
                 true if is_cut_off => Expect::Absent,
-                false if replies.get(at).is_some_and(|it| it == "OK") => Expect::Present,
-                _ => Expect::Any,
+                true => Expect::Any,
+                false => Expect::Present,
             };
             cluster.promises.record_write(self.site.now(), key, expect);
         }
