@@ -1,4 +1,4 @@
-//! A cached function: the program of `docs/getting-started.md`. The arguments are the addresses of nodes.
+//! A cached function: the program of `docs/tutorials/rust.md`. The arguments are the addresses of nodes.
 
 use std::time::Duration;
 

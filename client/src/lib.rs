@@ -128,7 +128,7 @@ mod guide {}
 
 /// The program of the tutorial.
 #[cfg(doctest)]
-#[doc = include_str!("../../docs/getting-started.md")]
+#[doc = include_str!("../../docs/tutorials/rust.md")]
 mod tutorial {}
 
 /// The examples of the guide that needs the `embedded` feature.
