@@ -113,14 +113,18 @@ impl Collection {
     fn describe_absent(&self, node: NodeId) -> String {
         let (map, name) = (&self.cluster_map, self.describe(node));
         let addr = listed(map).find(|it| it.0 == node).map(|it| it.1);
-        // Nodes may have got each other's addresses. The folder of a member with another name says nothing about this one.
+        // Nodes may have got each other's addresses. The folder of a member with another name says nothing about this one,
+        // unless it is a clone.
+        let is_unique = |owner| {
+            self.evidence.folders.values().filter(|it| it.processes.contains(&owner)).count() < 2
+        };
         let absent_name = record_of(map, node).map(|it| it.name);
         let is_other_member = |it: &Answer| {
             let processes = it.folder.iter().flat_map(|it| &it.processes);
             let mut owners = processes.filter_map(|it| map.members.get(it));
             !it.is_foreign(map)
                 && it.info.exclusive_name != absent_name
-                && owners.any(|it| Some(&it.name) != absent_name.as_ref())
+                && owners.any(|it| Some(&it.name) != absent_name.as_ref() && is_unique(it.node))
         };
         let mut answers = self.answers.by_address.iter().filter(|(_, it)| !is_other_member(it));
         let successor = answers.find(|(at, it)| it.predecessors(map, **at).contains(&node));
