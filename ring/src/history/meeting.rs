@@ -151,8 +151,10 @@ pub fn meet(own: &Side, other: &Side, role: Role, lists: Lists) -> Meeting {
     let is_related =
         own.cluster == other.cluster || only_own.len() < own.ancestors.len() && !is_independent;
     let is_mutual = lists == Lists::Mutual;
+    // A copy with the list of its original looks like a survivor that has moved. It stops no members that have kept their majority.
+    let may_stop = is_mutual && (role == Role::Starting || !only_own.is_empty());
     // A node that has only joined a copy still has the list of the original, and must not stop that.
-    let is_given_up = gives_up(only_other, own, |it| is_mutual && other.took_part_in(it));
+    let is_given_up = gives_up(only_other, own, |it| may_stop && other.took_part_in(it));
     let given_up = match (is_given_up, gives_up(only_own, other, |_| is_mutual)) {
         _ if !is_related => GivenUp::Neither,
         (true, _) if only_own.iter().all(|it| it.given_up.is_empty()) => GivenUp::This,

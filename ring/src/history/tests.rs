@@ -117,6 +117,8 @@ fn a_move_suggests_a_copy_unless_the_lists_are_mutual() {
             "{case}"
         );
     }
+    let meeting = meet(&side(&first(), 2), &side(&survivor(), 1), Role::Member, Lists::Mutual);
+    assert_eq!(meeting.given_up, GivenUp::Neither, "this side has kept its majority");
     let starting = Side { has_moved: true, ..side(&first(), 2) };
     let meeting = meet(&starting, &side(&renamed(by(1, &[2])), 1), Role::Starting, Lists::Separate);
     assert_eq!(meeting.given_up, GivenUp::This);

@@ -156,6 +156,7 @@ impl State {
         let [own, other] = [self.beyond(at, from), self.beyond(from, at)];
         let unmoved = other.iter().take_while(|it| !it.is_copy() && !self.are_pods);
         let at_sender = other.iter().filter(|it| !it.is_copy() && it.has(from));
+        let may_stop = is_starting || !own.is_empty() || unmoved.clone().any(|it| it.gives_up(at));
         let is_given_up = unmoved.chain(at_sender).any(|it| it.gives_up(at))
             && own.iter().all(|it| it.machines_bits.count_ones() > 1);
         let is_of_copy = other.iter().any(|it| it.is_copy());
@@ -177,8 +178,8 @@ impl State {
             Adopt if own.len() > usize::from(is_starting && is_unchanged) => Violation::ForkAdopted,
             Adopt if serves && !other.is_empty() => Violation::QuorumReplaced,
             Adopt if is_of_copy && at == 0 && !is_given_up => Violation::CopyWins,
-            Exit if !is_given_up => Violation::WronglyStopped,
-            Keep | Ignore if is_given_up && continues => Violation::GivenUpContinues,
+            Exit if !is_given_up || !may_stop => Violation::WronglyStopped,
+            Keep | Ignore if is_given_up && may_stop && continues => Violation::GivenUpContinues,
             Ignore if other.is_empty() && from != 0 || own.is_empty() && !serves && !is_of_copy => {
                 Violation::OwnHistoryIgnored
             }
