@@ -381,7 +381,8 @@ impl Node {
     /// its silence or its address. The same after [`StartError::Stopped`]. `config` are those with which it has started.
     #[doc(hidden)]
     #[must_use]
-    pub fn config_to_rejoin(&self, config: Config) -> Option<Config> {
+    pub fn config_to_rejoin(&self, mut config: Config) -> Option<Config> {
+        self.core.control.advertised.pass_on(&mut config);
         let is_moving = self.core.control.advertised.is_moving();
         if is_moving && !self.core.control.leaving.load(Ordering::SeqCst) {
             return Some(config);

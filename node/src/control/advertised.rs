@@ -6,8 +6,8 @@
 
 use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -24,7 +24,11 @@ use crate::control::leaving;
 use crate::start_error::StartError;
 use crate::storage::Storage;
 
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for a lookup. A resolver asks its second server after five seconds.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The same between two attempts to join. A later check gets the result.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Interval between the checks of a member. It acts at the second one, when other hosts that have moved count as unresponsive.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -33,8 +37,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct Advertised {
     name: JoinList,
     join_list: JoinList,
-    /// True if another node is to replace this one.
-    is_moving: AtomicBool,
+    /// The address at which another node is to replace this one. Its own lookups may fail.
+    next: OnceLock<IpAddr>,
     warning: Mutex<Option<String>>,
 }
 
@@ -44,13 +48,18 @@ impl Advertised {
         Self {
             name: JoinList::new(&Vec::from_iter(name)),
             join_list: JoinList::new(&config.join),
-            is_moving: false.into(),
+            next: OnceLock::new(),
             warning: Mutex::default(),
         }
     }
 
     pub(crate) fn is_moving(&self) -> bool {
-        self.is_moving.load(Ordering::SeqCst)
+        self.next.get().is_some()
+    }
+
+    /// Sets the address of the node that replaces this one.
+    pub(crate) fn pass_on(&self, config: &mut Config) {
+        self.next.get().into_iter().for_each(|&ip| config.set_named_address(ip));
     }
 
     pub(crate) fn warning(&self) -> Option<String> {
@@ -58,9 +67,14 @@ impl Advertised {
     }
 
     /// The local addresses that this node could advertise, beginning with the current one.
-    async fn candidates(&self, net: &Arc<dyn Network>, config: &Config) -> Vec<IpAddr> {
+    async fn candidates(
+        &self,
+        net: &Arc<dyn Network>,
+        config: &Config,
+        by: Instant,
+    ) -> Vec<IpAddr> {
         let Some(current) = named_address(config) else { return Vec::new() };
-        let found = self.name.resolve(net, Instant::now() + LOOKUP_TIMEOUT).await.resolved;
+        let found = self.name.resolve(net, by).await.resolved;
         let found = Vec::from_iter(found.iter().map(SocketAddr::ip));
         let mut candidates = Vec::new();
         if !bind::lacks(&**net, current).await {
@@ -85,10 +99,12 @@ impl Advertised {
         net: &Arc<dyn Network>,
         config: &Config,
         storage: Option<&Storage>,
+        timeout: Duration,
     ) -> Vec<IpAddr> {
-        let mut candidates = self.candidates(net, config).await;
+        let by = Instant::now() + timeout;
+        let mut candidates = self.candidates(net, config, by).await;
         if candidates.len() > 1 {
-            let join = self.join_list.resolve(net, Instant::now() + LOOKUP_TIMEOUT).await.resolved;
+            let join = self.join_list.resolve(net, by).await.resolved;
             let others = join.into_iter().filter(|it| !candidates.contains(&it.ip()));
             let sources = Vec::from_iter(others.filter_map(|it| net.source_for(it)));
             let former = storage.and_then(former_address);
@@ -113,7 +129,7 @@ fn former_address(storage: &Storage) -> Option<IpAddr> {
 
 /// Sets the best address in the settings of a node that starts.
 pub(crate) async fn select(config: &mut Config, net: &Arc<dyn Network>, storage: Option<&Storage>) {
-    let ranked = Advertised::new(config).ranked(net, config, storage).await;
+    let ranked = Advertised::new(config).ranked(net, config, storage, LOOKUP_TIMEOUT).await;
     let Some((&selected, alternatives)) = ranked.split_first() else { return };
     if !alternatives.is_empty() {
         warn!(%selected, ?alternatives, "--advertise has several addresses on this host; all nodes must reach the selected one");
@@ -127,11 +143,14 @@ pub(crate) async fn select(config: &mut Config, net: &Arc<dyn Network>, storage:
 /// [`StartError::Stopped`], if another node must start at a better address.
 pub(super) async fn check_selection(core: &ControlContext) -> Result<(), StartError> {
     let shared = &core.shared;
-    let ranked = core.advertised.ranked(&shared.net, &shared.config, shared.storage.as_ref()).await;
+    let ranked = core
+        .advertised
+        .ranked(&shared.net, &shared.config, shared.storage.as_ref(), CHECK_TIMEOUT)
+        .await;
     let from = shared.endpoints.peer.ip();
     let Some(to) = ranked.first().filter(|&&it| it != from) else { return Ok(()) };
     info!(%from, %to, "starting again at another address of --advertise");
-    core.advertised.is_moving.store(true, Ordering::SeqCst);
+    core.advertised.next.get_or_init(|| *to);
     Err(StartError::Stopped)
 }
 
@@ -144,17 +163,22 @@ pub(crate) async fn follow(core: Arc<ControlContext>) {
     }
     while shared.next_tick(CHECK_INTERVAL).await && !core.partitions.groups_closed.is_cancelled() {
         let new = match bind::lacks(&*shared.net, old).await {
-            true => advertised.ranked(&shared.net, &shared.config, None).await.first().copied(),
+            true => advertised
+                .ranked(&shared.net, &shared.config, None, LOOKUP_TIMEOUT)
+                .await
+                .first()
+                .copied(),
             false => None,
         };
         let warning = new.map(|new| describe_move(&core, new));
         let before = std::mem::replace(&mut *advertised.warning.lock(), warning.clone());
-        let Some(warning) = warning else { continue };
+        let Some((new, warning)) = new.zip(warning) else { continue };
         if before.as_ref() != Some(&warning) {
             warn!("{warning}");
         } else if !core.leaving.load(Ordering::SeqCst)
             && shared.cluster_map.newest().is_some_and(|map| others_have_quorums(&core, &map))
         {
+            advertised.next.get_or_init(|| new);
             return leave(&core).await;
         }
     }
@@ -163,7 +187,6 @@ pub(crate) async fn follow(core: Arc<ControlContext>) {
 /// The others would never remove this node for its silence, because its own connections still reach them.
 async fn leave(core: &Arc<ControlContext>) {
     let shared = &core.shared;
-    core.advertised.is_moving.store(true, Ordering::SeqCst);
     while shared.cluster_map.newest().is_some_and(|map| map.members.contains_key(&shared.node))
         && !core.partitions.groups_closed.is_cancelled()
     {

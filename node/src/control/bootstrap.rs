@@ -341,7 +341,12 @@ impl DiscoveryRound {
 
     /// The address by which all nodes order the one at this address.
     fn identify(&self, addr: SocketAddr) -> SocketAddr {
-        self.advertised.get(&addr).copied().unwrap_or(addr)
+        let advertised = |it| self.advertised.get(&it).copied().unwrap_or(it);
+        // A list with nothing but other addresses of this host may have the floating address of a cluster.
+        let is_alias = |&it: &SocketAddr| it != self.me && advertised(it) == self.me;
+        let may_float =
+            self.join_addresses.contains(&addr) && self.join_addresses.iter().all(is_alias);
+        if may_float { addr } else { advertised(addr) }
     }
 
     fn lists_others(&self) -> bool {

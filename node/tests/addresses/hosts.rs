@@ -20,6 +20,7 @@ pub(crate) struct Hosts {
     /// The host of each address, and the end of its connections.
     owners: BTreeMap<IpAddr, (u8, CancellationToken)>,
     pub(crate) names: BTreeMap<String, Vec<IpAddr>>,
+    pub(crate) lookup_time: std::time::Duration,
     tcp: Ports<BoxStream>,
     udp: Ports<Vec<u8>>,
 }
@@ -105,10 +106,14 @@ impl Network for Host {
     }
 
     fn resolve<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        if let Ok(addr) = host.parse() {
+            return std::future::ready(Ok(vec![addr])).boxed();
+        }
         let (name, port) = host.split_once(':').unwrap();
         let ips = self.all.lock().names.get(name).cloned().unwrap_or_default();
         let addrs = ips.into_iter().map(|ip| SocketAddr::new(ip, port.parse().unwrap()));
-        std::future::ready(Ok(addrs.collect())).boxed()
+        let addrs = addrs.collect();
+        tokio::time::sleep(self.all.lock().lookup_time).map(|()| Ok(addrs)).boxed()
     }
 
     fn source_for(&self, to: SocketAddr) -> Option<IpAddr> {

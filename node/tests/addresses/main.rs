@@ -241,6 +241,34 @@ async fn each_member_whose_host_moves_joins_again_there() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_slow_resolver_only_delays_a_start_and_a_move() {
+    let site = Site::new(&[1]);
+    site.hosts.lock().assign(1, &[ip(0, 1), ip(1, 1)]);
+    site.hosts.lock().lookup_time = SECOND * 11 / 10;
+    site.form(|host| Config {
+        join: ALL.map(|it| format!("{}:16379", ip(1, it))).into(),
+        ..site.config(host)
+    })
+    .await;
+    let old = site.node(2);
+    site.hosts.lock().assign(2, &[ip(1, 12)]);
+    tokio::time::timeout(120 * SECOND, old.stopped()).await.expect("it is removed");
+    sleep(5 * SECOND).await;
+    site.expect_cluster().await;
+    assert_eq!([1, 2].map(|it| site.advertised(it)), [ip(1, 1), ip(1, 12)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_holds_the_floating_address_of_its_cluster_creates_no_other() {
+    let site = Site::new(&[1]);
+    site.hosts.lock().assign(1, &[ip(1, 1), ip(1, 9)]);
+    let join = vec![format!("{}:16379", ip(1, 9))];
+    site.start(1, Config { join, named_ports: None, ..site.config(1) }).await;
+    sleep(10 * SECOND).await;
+    site.expect_page(1, "/ready", "not a member").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_majority_that_moves_keeps_its_data_and_names_both_addresses() {
     for moved in [&ALL[..], &ALL[..2]] {
         let site = Site::with_key().await;
