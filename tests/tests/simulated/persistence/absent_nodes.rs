@@ -267,11 +267,12 @@ fn a_node_that_cannot_reach_the_candidate_does_not_prevent_the_start() {
 
 #[test]
 fn a_leader_that_reaches_a_minority_removes_no_member() {
-    let mut cluster = builder(9, Always).replicas(1).partitions(1).build(seed());
+    // The three that restart may not count. Five others are still more than the four that the leader reaches.
+    let mut cluster = builder(12, Always).replicas(1).partitions(1).build(seed());
     let mut minority = Vec::from_iter(cluster.controller_voters().into_iter().take(3));
     cluster.end_processes(&minority, Kill);
     minority.iter().for_each(|&node| cluster.restart(node));
-    cluster.wait_until("the controller is recovered", |it| it.nodes_at_generation(2).len() == 9);
+    cluster.wait_until("the controller is recovered", |it| it.nodes_at_generation(2).len() == 12);
     cluster.wait_stable();
     // Each group keeps its quorum.
     let mut voters = Vec::from_iter(cluster.controller_voters());
@@ -282,7 +283,7 @@ fn a_leader_that_reaches_a_minority_removes_no_member() {
     majority.retain(|it| !minority.contains(it));
     cluster.split(&minority, &majority);
     cluster.wait(12 * SECOND);
-    assert_eq!(cluster.members_known_to(minority[0]), 9, "{Durability} the majority is removed");
+    assert_eq!(cluster.members_known_to(minority[0]), 12, "{Durability} the majority is removed");
 }
 
 #[test]
