@@ -108,6 +108,8 @@ impl Deployment {
         let is_first_start = seed.member_id.is_empty() && oldest == 1;
         let list = match self.setup.join {
             JoinList::Complete => return self.complete_list(),
+            // A node that finds only itself at another address takes that for a floating one, and waits.
+            JoinList::SecondNetwork if self.machines.len() == 1 => return self.complete_list(),
             JoinList::SecondNetwork => {
                 return self.machines.values().map(|it| Peer::Second(it.address)).collect();
             }

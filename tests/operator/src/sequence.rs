@@ -148,7 +148,8 @@ pub enum Kind {
     Drain,
     /// A node is added.
     Add,
-    /// They are cut off, and given up with `--ended`. With an outage other than a kill, they restart meanwhile.
+    /// They are cut off, and given up with `--ended`. With an outage other than a kill, they restart meanwhile. A power
+    /// cut also restarts the other nodes, if they have folders.
     GiveUp,
     /// They reach no other node.
     Cut,

@@ -214,7 +214,6 @@ impl Run<'_> {
         let was_whole = self.sides[side].promises.is_whole();
         let survivor = self.sides[side].others(nodes)[0];
         let machines = &self.sides[side].machines;
-        let at = machines[&survivor].address;
         let mut names = Vec::from_iter(nodes.iter().map(|it| machines[it].member_name.clone()));
         self.isolate(number, group);
         self.harm(side, nodes, Harm::Lost);
@@ -222,6 +221,12 @@ impl Run<'_> {
         if outage != Outage::Kill {
             self.end(side, nodes, outage);
         }
+        if outage == Outage::PowerCut && self.setup.has_folders() {
+            let others = self.sides[side].others(nodes);
+            self.end(side, &others, outage);
+            self.start(side, &others);
+        }
+        let at = self.sides[side].machines[&survivor].address;
         if self.sides[side].others(nodes).len() < self.setup.replicas_min {
             self.add_node(side);
         }
