@@ -16,11 +16,8 @@ from django.db.backends.signals import connection_created
 
 from ._cluster import log
 from ._django_sql import RECEIPTS, query
+from ._statements import effect_of
 
-# Queries of tables. Any other statement may set the path or the role, undo that, or call a function that does.
-ORDINARY = re.compile(
-    r'[\s(]*+(INSERT|UPDATE|DELETE|SAVEPOINT|RELEASE|SELECT\b.*?\bFROM\s++[\w."]++(?!\s*\())', re.I | re.S
-)
 SETS_PATH = re.compile(r"search_path|set_config|\bSET\s+(\w+\s+)?(SCHEMA|ROLE|AUTHORIZATION)\b", re.I)
 PATH_ENTRY = re.compile(r'"((?:[^"]|"")*)"|([^\s,]+)')
 NAMESAKES = """
@@ -72,7 +69,7 @@ class Naming:
             has_set_path, last = _watcher(connection).has_set_path, _last_answers.get(_place(connection, table))
             if not (expects_tenants or has_set_path):
                 return table
-            if not (last and (last.is_unique or (_tenant(connection) and not has_set_path))):
+            if not (last and (last.is_unique or (tenant_of(connection) and not has_set_path))):
                 raise
             current, initial, is_unique = last
         if current == (self.schema or initial) or (is_unique and current == initial):
@@ -133,7 +130,7 @@ class _Watcher:
         self.tables, self._is_provisional = {}, True
 
     def observe(self, connection: BaseDatabaseWrapper) -> None:
-        if (tenant := _tenant(connection)) != self._tenant or len(self.tables) > TABLES_COUNT_MAX:
+        if (tenant := tenant_of(connection)) != self._tenant or len(self.tables) > TABLES_COUNT_MAX:
             self.tables, self._tenant = {}, tenant
         if self._is_provisional and _status(connection) == IDLE:
             self.tables, self._is_provisional = {}, False
@@ -142,7 +139,7 @@ class _Watcher:
         if self._tenant and sql.startswith("SET search_path = "):
             # django-tenants repeats it for each cursor.
             return True
-        return bool(ORDINARY.match(sql)) and ";" not in sql and "set_config" not in sql.lower()
+        return not effect_of(sql).may_set
 
 
 def _watcher(connection: BaseDatabaseWrapper) -> _Watcher:
@@ -162,7 +159,7 @@ connection_created.connect(_on_connect)
 
 
 def _schemas(connection: BaseDatabaseWrapper, table: str) -> Schemas:
-    if _sets_path_itself(connection) and not _tenant(connection):
+    if _sets_path_itself(connection) and not tenant_of(connection):
         return _look_up(connection, table)
     connection.ensure_connection()
     (watcher := _watcher(connection)).observe(connection)
@@ -171,7 +168,7 @@ def _schemas(connection: BaseDatabaseWrapper, table: str) -> Schemas:
         # Another process may create a missing table.
         if schemas.current or schemas.initial:
             watcher.tables[table] = schemas
-            watcher.has_set_path |= schemas.current != schemas.initial and not _tenant(connection)
+            watcher.has_set_path |= schemas.current != schemas.initial and not tenant_of(connection)
     return schemas
 
 
@@ -192,7 +189,7 @@ def _look_up(connection: BaseDatabaseWrapper, table: str) -> Schemas:
 
 
 def _place(connection: BaseDatabaseWrapper, table: str) -> object:
-    return connection.alias, connection.settings_dict["NAME"], _tenant(connection), table
+    return connection.alias, connection.settings_dict["NAME"], tenant_of(connection), table
 
 
 def _sets_path_itself(connection: BaseDatabaseWrapper) -> bool:
@@ -200,7 +197,7 @@ def _sets_path_itself(connection: BaseDatabaseWrapper) -> bool:
     return any("_cursor" in vars(it) for it in type(connection).__mro__ if it is not BaseDatabaseWrapper)
 
 
-def _tenant(connection: BaseDatabaseWrapper) -> object:
+def tenant_of(connection: BaseDatabaseWrapper) -> object:
     """The attributes of django-tenants."""
     schema = getattr(connection, "schema_name", None)
     return schema and (schema, getattr(connection, "include_public_schema", True))
