@@ -7,6 +7,10 @@ sockets, threads and tasks only through `_runtime`. So does `_queue`, the core o
 from ._codec import CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key
+from ._queries.api import Queries
+from ._queries.installation import InstallFailed, TableStatus
+from ._queries.options import QueryOptions
+from ._queries.reports import Explanation, Outcome, QueryStats
 from ._refresh import Refresh
 from ._rows import Row, Table
 from ._settings import Options
@@ -37,20 +41,27 @@ __all__ = [
     "CustomCodec",
     "DeadLetters",
     "Error",
+    "Explanation",
     "Full",
     "InDoubt",
+    "InstallFailed",
     "Json",
     "Key",
     "NotDone",
     "NotWritten",
     "Options",
+    "Outcome",
     "Overloaded",
     "PermissionDenied",
+    "Queries",
+    "QueryOptions",
+    "QueryStats",
     "Refresh",
     "Refused",
     "Row",
     "Stats",
     "Table",
+    "TableStatus",
     "Unavailable",
     "Writes",
     "WrongServer",

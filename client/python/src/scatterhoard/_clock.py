@@ -10,6 +10,10 @@ from typing import Any
 monotonic: Callable[[], float] = (
     partial(time.clock_gettime, time.CLOCK_MONOTONIC) if hasattr(time, "clock_gettime") else partial(time.monotonic)
 )
+# It also counts the time for which the machine was suspended, which `monotonic` omits on Linux.
+boottime: Callable[[], float] = (
+    partial(time.clock_gettime, time.CLOCK_BOOTTIME) if hasattr(time, "CLOCK_BOOTTIME") else monotonic
+)
 
 
 def may_be_frozen() -> bool:

@@ -98,6 +98,11 @@ class Cluster:
         # Those that were logged in this outage.
         self._causes: set[str] = set()
 
+    @property
+    def is_failing(self) -> bool:
+        """True if the last request has found the cluster unavailable."""
+        return self._breaker.failures_count > 0
+
     def traced(self, operation: bytes, names: Sequence[bytes], work: Awaitable[list[Reply]]) -> Awaitable[list[Reply]]:
         """Gives the request of a call a span, unless it is for no keys, and so sends nothing."""
         spans = self._settings.spans

@@ -1,0 +1,49 @@
+"""Observes the statements of the ORM, and announces its commits: first to this process, and then by the bells."""
+
+from collections.abc import Collection, Iterable
+
+from .._statements import NONE, effect_of, words_of
+from .drivers import IDLE
+from .memo import DEFINITIONS, record_commit
+from .sessions import Session
+from .store import Store
+from .tables import TableName
+
+
+class Commits:
+    def __init__(self, store: Store, tables: Iterable[TableName]) -> None:
+        self._store = store
+        self._words = {it.unqualified: words_of(it.name) for it in tables}
+
+    def before(self, session: Session, sql: object) -> None:
+        """Call this before each statement."""
+        # The last transaction may have ended unobserved.
+        self.after(session)
+        if (effect := effect_of(sql)) is NONE:
+            return
+        if effect.may_set:
+            session.has_set = True
+            session.forget_scope()
+        session.has_written |= effect.writes
+        session.has_defined |= effect.may_define
+        if effect.reaches_all:
+            session.changed.update(self._words)
+        elif effect.words:
+            session.changed.update(table for table, words in self._words.items() if words <= effect.words)
+
+    def after(self, session: Session) -> None:
+        """Call this after each statement and commit, also if it has failed: its outcome may be unknown."""
+        if not (session.has_written or session.has_set) or session.status() != IDLE:
+            return
+        if session.has_set:
+            session.forget_scope()
+        if session.has_defined:
+            record_commit([DEFINITIONS])
+        tables, session.changed = session.changed, set()
+        session.has_written = session.has_set = session.has_defined = False
+        self.announce(tables)
+
+    def announce(self, tables: Collection[str]) -> None:
+        if tables:
+            record_commit(tables)
+            self._store.ring(tables)

@@ -1,0 +1,153 @@
+"""The state of one connection to PostgreSQL, and the library's own statements on it. These never fail the
+application's transaction."""
+
+import contextlib
+import math
+import weakref
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from .._clock import boottime
+from .drivers import IDLE, IN_TRANSACTION, Driver, Row, driver_of, isolated, status_of
+from .reports import Expected, Uncached
+
+SERVER_VERSION_MIN = 140000
+# The settings that repeatable functions and the text of values depend on.
+SETTINGS = (
+    *("TimeZone", "DateStyle", "IntervalStyle", "extra_float_digits", "bytea_output", "client_encoding"),
+    *("default_text_search_config", "lc_monetary", "lc_numeric", "lc_time", "array_nulls", "transform_null_equals"),
+)
+# Each query of the library begins with these columns. They need no object of ours, and no right.
+STATE = f"""
+    concat(pg_postmaster_start_time(), (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database())),
+    ARRAY[current_database(), current_user, session_user, current_schemas(true)::text,
+        {", ".join(f"current_setting('{it}')" for it in SETTINGS)}]::text[]::text,
+    current_setting('transaction_isolation'), pg_current_xact_id_if_assigned()::text"""
+STATE_COLUMNS = 4
+NOT_INSTALLED = {"3F000", "42883"}
+
+HAS_WRITTEN = "the transaction has written or locked rows"
+
+
+class Scope(NamedTuple):
+    """Connections with equal scopes get equal results."""
+
+    server: str
+    """The running server, and the database in it."""
+    settings: str
+    """The name of the database, the roles, the search path and `SETTINGS`. A replica has those of its primary."""
+
+
+class ScopeChanged(Exception):
+    """The connection had another scope than assumed. The session has the right one now."""
+
+
+class CheckFailed(Uncached):
+    """The objects of the library are missing or broken."""
+
+
+class Session:
+    def __init__(self, connection: Any, driver: Driver) -> None:
+        self.driver = driver
+        self.address = connection.info.host, connection.info.port, connection.info.dbname
+        self.has_written = False
+        self.has_set = False
+        """The current transaction may have changed a setting, so its end may change the scope."""
+        self.changed: set[str] = set()
+        """The watched tables that the current transaction may have changed."""
+        self.has_defined = False
+        self.seen: dict[str, str | None] = {}
+        """The last version of each table on this connection."""
+        self._asked_at = -math.inf
+        self._reference = weakref.ref(connection)
+        self._scope: Scope | None = None
+        self._signs: object = None
+
+    def status(self) -> int:
+        connection = self._reference()
+        return IDLE if connection is None or connection.closed else status_of(connection)
+
+    def forget_scope(self) -> None:
+        self._scope = None
+
+    def scope(self, since: float, tenant: object) -> Scope:
+        """Asks the database, unless it has answered since then, and nothing suggests a change. Raises `Uncached`."""
+        connection: Any = self._reference()
+        if self.has_written:
+            raise Expected(HAS_WRITTEN)
+        info = connection.info
+        if connection.closed or info.transaction_status not in (IDLE, IN_TRANSACTION):
+            raise Expected("the connection is not usable")
+        signs = None if connection.autocommit else connection.isolation_level, tenant, info.parameter_status("TimeZone")
+        if self._scope is None or self.has_set or signs != self._signs or self._asked_at < since:
+            if info.server_version < SERVER_VERSION_MIN:
+                raise Uncached("cached queries need PostgreSQL 14 or later")
+            if info.parameter_status("standard_conforming_strings") != "on":
+                raise Uncached("cached queries need standard_conforming_strings")
+            self._scope = None
+            self._signs = signs
+            self.ask("NULL", None)
+        assert self._scope
+        return self._scope
+
+    def ask(self, select: str, params: Sequence[object] | None) -> list[Row]:
+        """Returns the rows of `SELECT select`, which must have at least one. Raises `Uncached` or `ScopeChanged`, and
+        the error of the driver if the connection is lost."""
+        connection: Any = self._reference()
+        asked_at = boottime()
+        needs_savepoint = not connection.autocommit or self.status() != IDLE
+        try:
+            start = "SAVEPOINT scatterhoard; " if needs_savepoint else ""
+            rows = self.driver.run(connection, f"{start}SELECT {STATE}, {select}", params)
+        except self.driver.error as error:
+            if connection.closed:
+                raise
+            if needs_savepoint:
+                self.driver.run(connection, "ROLLBACK TO scatterhoard; RELEASE scatterhoard")
+            raise CheckFailed(describe(error)) from None
+        if needs_savepoint:
+            self.driver.run(connection, "RELEASE scatterhoard")
+        self._accept(asked_at, rows[0])
+        return [it[STATE_COLUMNS:] for it in rows]
+
+    def sweep(self) -> None:
+        """The connection must not be in a transaction."""
+        connection: Any = self._reference()
+        try:
+            with isolated(self.driver, connection):
+                self.driver.run(connection, "SET LOCAL synchronous_commit = off; SELECT scatterhoard_queries.sweep()")
+        except self.driver.error:
+            if connection.closed:
+                raise
+
+    def _accept(self, asked_at: float, row: Row) -> None:
+        server, settings, isolation, transaction_id = row[:STATE_COLUMNS]
+        assumed = self._scope
+        self._scope = None
+        if transaction_id is not None:
+            self.has_written = True
+            raise Expected(HAS_WRITTEN)
+        if isolation != "read committed":
+            raise Uncached(f"the transaction is {isolation.upper()}; only READ COMMITTED can use the cache")
+        self._scope = Scope(server, settings)
+        self._asked_at = asked_at
+        if assumed and assumed != self._scope:
+            raise ScopeChanged
+
+
+def describe(error: Any) -> str:
+    if error.diag.sqlstate in NOT_INSTALLED:
+        return "the database lacks the schema scatterhoard_queries; install the cached queries"
+    advice = "; install the cached queries again" if str(error.diag.sqlstate).startswith("42") else ""
+    return f"the check of the versions has failed: {error.diag.message_primary}{advice}"
+
+
+_sessions = weakref.WeakKeyDictionary[Any, Session]()
+
+
+def session_of(connection: object) -> Session | None:
+    """Returns None unless it is a blocking connection of psycopg 2 or 3."""
+    with contextlib.suppress(KeyError, TypeError):
+        return _sessions[connection]
+    driver = driver_of(connection)
+    return _sessions.setdefault(connection, Session(connection, driver)) if driver else None
