@@ -3,7 +3,8 @@
     CACHES = {"default": {"BACKEND": "scatterhoard.django.ScatterhoardCache", "LOCATION": "redis://localhost:6379/1"}}
 
 `LOCATION` may be a list, or have several URLs with commas between them. `OPTIONS` are those of `Cache` except `ttl`
-and `type`; its `name`, by default "django"; and `IGNORE_EXCEPTIONS`.
+and `type`; its `name`, by default "django"; `IGNORE_EXCEPTIONS`; and `bypass_after_write`, with which
+`get_or_set` does not use the cache in a transaction that has written.
 """
 
 import asyncio
@@ -25,6 +26,7 @@ from django.utils.module_loading import import_string
 from ._base import load_one
 from ._cluster import marker_of
 from ._codec import Codec
+from ._django_observers import is_writing, observe_writes
 from ._django_rows import ModelRow as ModelRow
 from ._django_writes import AsyncWrites as AsyncWrites
 from ._django_writes import Writes as Writes
@@ -35,7 +37,7 @@ from ._loading import Core
 from ._lock import Lock
 from ._resp import Command, Reply
 from ._scripts import INCREMENT
-from ._settings import Lifetime, Options, check_options, milliseconds
+from ._settings import Lifetime, Options, _flag, check_options, milliseconds
 from ._stats import Stats
 from ._threads import caller, run
 from ._verify import chance
@@ -46,7 +48,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 
 INTEGER = re.compile(rb"-?[0-9]{1,19}")
-OPTIONS = ["name", *(option for option in Options.__annotations__ if option != "ttl"), "IGNORE_EXCEPTIONS"]
+OPTIONS = ["name", *(it for it in Options.__annotations__ if it != "ttl"), "bypass_after_write", "IGNORE_EXCEPTIONS"]
 # Apps that need the writes of other workers at once, with the setting that names their cache.
 STRICT_APPS = {"cachalot": "CACHALOT_CACHE", "django_ratelimit": "RATELIMIT_USE_CACHE", "axes": "AXES_CACHE"}
 
@@ -116,17 +118,21 @@ class ScatterhoardCache(BaseCache):
         options.pop("CULL_FREQUENCY", None)
         site_ignores_errors = settings.configured and getattr(settings, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False)
         self._ignores_errors = options.pop("IGNORE_EXCEPTIONS", site_ignores_errors)
+        bypasses = options.pop("bypass_after_write", False)
         if "ttl" in options:
             raise ImproperlyConfigured("use TIMEOUT in place of the option ttl")
         identity = repr((urls, sorted(options.items())))
         try:
             check_options(options, OPTIONS)
+            self._bypasses_after_write = _flag("bypass_after_write", bypasses)
             self._cache = _caches.get(identity) or _caches.setdefault(identity, Cache(urls, **options))
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f"invalid settings of a Scatterhoard cache: {error}") from error
         self._codec = CounterCodec(options["codec"], compression=self._cache._settings.compression)
         # Otherwise each call of a request would block its worker for seconds.
         self._cache._settings.waits_for_restart = False
+        if self._bypasses_after_write:
+            observe_writes()
         reverse = params.get("REVERSE_KEY_FUNCTION")
         self._reverse_key = import_string(reverse) if isinstance(reverse, str) else reverse
         for user in _strict_users(params) if options.get("near_bytes") else ():
@@ -147,10 +153,14 @@ class ScatterhoardCache(BaseCache):
     def get_or_set(self, key: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
         """Of all concurrent callers in all processes, one calls `default`. It also works while the cluster is down."""
         name, lifetime = self._name(key, version), self._lifetime(timeout)
+        if self._bypasses_after_write and is_writing():
+            return default() if callable(default) else default
         if lifetime is None:
             return super().get_or_set(key, default, timeout, version)
         value = self._cache._last_core.get_near(name, self._codec)
         if value is ...:
+            if self._bypasses_after_write and callable(default):
+                return self._load_committed(name, default, lifetime)
             load = load_one(default if callable(default) else lambda: default)
             # A constant is a first value, and no source.
             work = self._core.get_or_load(
@@ -160,6 +170,20 @@ class ScatterhoardCache(BaseCache):
         if self._cache._verify and callable(default) and chance() < self._cache._verify:
             self._core.verify_near([name], load_one(default), self._codec)
         return value
+
+    def _load_committed(self, name: bytes, loader: Callable[[], Any], lifetime: Lifetime) -> Any:
+        """The loader itself may write, as `get_or_create` does. Then only its caller gets the result."""
+        uncommitted = []
+
+        async def load(names: list[bytes]) -> dict[bytes, Any]:
+            values = await load_one(loader)(names)
+            if not is_writing():
+                return values
+            uncommitted.append(values[name])
+            return {}
+
+        value = run(self._core.get_or_load([name], load, self._codec, lifetime, prefers_stored=True))[name]
+        return uncommitted[0] if uncommitted else value
 
     # `Any`, here and below, lets a subclass keep the signatures of Django, which return None.
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
