@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Tests the package with other versions of its dependencies. `scripts/test python` runs it.
 #
-#   matrix.sh DIR          the oldest redis-py without hiredis; with level=long, the other combinations too
+#   matrix.sh DIR          the oldest redis-py without hiredis; with level=long, the other combinations too. Django's
+#                          cached queries with psycopg 3, and with psycopg 2 and the oldest Django
 #   matrix.sh DIR PYTHON   all tests with this interpreter, gevent, the newest packages, and new generated examples
 #
 # DIR is an absolute path. DIR/venv must have the packages of requirements.txt.
@@ -16,12 +17,21 @@ if (($# > 1)); then
   "$2" --version
   "$2" -m venv --clear "$dir/newest"
   "$dir/newest/bin/python" "${install[@]}" "backports.zstd; python_version < '3.14'" cloudpickle django freezegun \
-    gevent gunicorn hatchling hiredis hypothesis lz4 msgspec "psycopg[binary]" pydantic pytest redis tzdata \
-    alembic opentelemetry-exporter-prometheus
+    gevent gunicorn hatchling hiredis hypothesis lz4 msgspec "psycopg[binary,pool]" pydantic pytest redis tzdata \
+    alembic opentelemetry-exporter-prometheus psycopg2-binary "sqlalchemy[asyncio]"
+  for driver in psycopg psycopg2; do
+    HOARD_TEST_DRIVER=$driver "$dir/newest/bin/python" "${pytest[@]}" tests/django_queries
+  done
   HOARD_TEST_EXAMPLES=2000 exec "$dir/newest/bin/python" "${pytest[@]}"
 fi
 
 python=$dir/venv/bin/python
+version=$(sed -n 's/.*"django>=\([0-9.]*\)".*/\1/p' pyproject.toml)
+oldest=$dir/django-$version
+[[ -d $oldest/django ]] || "$python" "${install[@]}" --no-deps --target "$oldest" "django==$version.*"
+"$python" "${pytest[@]}" tests/django_queries
+PYTHONPATH=$oldest HOARD_TEST_DRIVER=psycopg2 "$python" "${pytest[@]}" tests/django_queries
+
 version=$(sed -n 's/.*"redis>=\([0-9.]*\)".*/\1/p' pyproject.toml)
 oldest=$dir/redis-$version
 [[ -d $oldest/redis ]] || "$python" "${install[@]}" --no-deps --target "$oldest" "redis==$version"

@@ -1,0 +1,111 @@
+"""Querysets whose reads ask for the cache."""
+
+import functools
+import sys
+from collections.abc import Callable
+from contextvars import ContextVar
+from types import FrameType
+from typing import Any, TypeVar
+
+from django.db.models.query import RawQuerySet
+
+from .._queries.reports import Expected
+from ._site import site
+
+T = TypeVar("T")
+
+_is_reading = ContextVar("is_reading", default=False)
+
+
+def reading(read: Callable[..., T], *args: Any, **kwargs: Any) -> T:
+    """Lets the statements of a call use the cache."""
+    if (current := site()).core is None:
+        current.report_absence()
+        return read(*args, **kwargs)
+    restore = _is_reading.set(True)
+    try:
+        return read(*args, **kwargs)
+    finally:
+        _is_reading.reset(restore)
+
+
+def wants_cache() -> bool:
+    """The queries that a model or a signal makes while an instance is created have not asked for it."""
+    frame: FrameType | None = sys._getframe(1) if _is_reading.get() else None
+    while frame and frame.f_code.co_name != "from_db":
+        if frame.f_code is reading.__code__:
+            return True
+        frame = frame.f_back
+    return False
+
+
+def as_cached(queryset: Any) -> Any:
+    copy = queryset._chain() if hasattr(queryset, "_chain") else queryset._clone()
+    if isinstance(copy, RawQuerySet):
+        # The query keeps its cursor.
+        copy.query = copy.query.chain(using=copy.query.using)
+    elif not copy.query.select_for_update:
+        # An earlier `create` or `update` on the original has left it set.
+        copy._for_write = False
+    if not isinstance(copy, Cached):
+        copy.__class__ = _cached_class(copy.__class__)
+    return copy
+
+
+class Cached:
+    """The first base of the class of a queryset."""
+
+    _result_cache: Any
+    _prefetch_done: bool
+    _prefetch_related_lookups: Any
+
+    def _fetch_all(self) -> None:
+        # Django calls this at each use of the results.
+        if self._result_cache is None or (self._prefetch_related_lookups and not self._prefetch_done):
+            self._read("_fetch_all")
+
+    def _read(self, method: str, /, *args: Any, **kwargs: Any) -> Any:
+        read = getattr(super(), method)
+        if not getattr(self, "_for_write", False):
+            return reading(read, *args, **kwargs)
+        site().reports.bypassed("", Expected("the queryset locks rows, or serves a write"))
+        return read(*args, **kwargs)
+
+    def __reduce__(self) -> Any:
+        return _new, (type(self).__bases__[1],), self.__getstate__()
+
+
+class CachedQuerySet(Cached):
+    def count(self, *args: Any, **kwargs: Any) -> Any:
+        return self._read("count", *args, **kwargs)
+
+    def exists(self) -> Any:
+        return self._read("exists")
+
+    def aggregate(self, /, *args: Any, **kwargs: Any) -> Any:
+        return self._read("aggregate", *args, **kwargs)
+
+    def raw(self, *args: Any, **kwargs: Any) -> Any:
+        inherited: Any = super()
+        return as_cached(inherited.raw(*args, **kwargs))
+
+    def iterator(self, *args: Any, **kwargs: Any) -> Any:
+        inherited: Any = super()
+        site().reports.bypassed("", Expected("iterator() streams its rows"))
+        return inherited.iterator(*args, **kwargs)
+
+
+class CachedRawQuerySet(Cached):
+    def using(self, alias: str) -> Any:
+        inherited: Any = super()
+        return as_cached(inherited.using(alias))
+
+
+@functools.cache
+def _cached_class(base: type) -> type:
+    return type(base.__name__, (CachedRawQuerySet if issubclass(base, RawQuerySet) else CachedQuerySet, base), {})
+
+
+def _new(base: type) -> Any:
+    """For pickle, which cannot import the class."""
+    return object.__new__(_cached_class(base))
