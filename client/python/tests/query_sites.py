@@ -5,7 +5,7 @@ import uuid
 
 import psycopg
 
-from scatterhoard._queries import memo, reader, sessions
+from scatterhoard._queries import commits, memo, reader, sessions
 
 # No trust ends because the machine is busy: tests end it with `Clock.advance`.
 STALENESS = 10_000
@@ -17,7 +17,7 @@ class Clock:
 
     def __init__(self, monkeypatch):
         self.now = memo.boottime()
-        for module in (memo, reader, sessions):
+        for module in (commits, memo, reader, sessions):
             monkeypatch.setattr(module, "boottime", self._read)
 
     def _read(self):

@@ -16,7 +16,7 @@ import sqlalchemy as sa
 from loads import in_thread
 from psycopg.types.json import set_json_loads
 from query_sites import OPTIONS, STALENESS, Clock, Database, kinds
-from servers import PORT, until
+from servers import PATIENCE, PORT, until
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import create_async_engine
 
@@ -143,12 +143,24 @@ def test_a_result_is_shared_and_follows_plain_sql_within_the_bound(new_queries, 
     assert (first.stats().hits, first.stats().misses, first.stats().bypasses) == (3, 2, 0)
 
 
-def test_a_hit_sends_nothing_to_the_database(queries, pool, database):
+def test_a_hit_sends_nothing_to_the_database(queries, new_pool, database):
+    database.execute(f"GRANT SELECT ON products TO {(role := database.new_role())}")
+    pool = new_pool(role)
     last_statement = "SELECT max(query_start) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND datname = %s"
     outcome(queries, pool)
     before = database.execute(last_statement, [database.name])
     assert outcome(queries, pool)[1] == "hit"
     assert database.execute(last_statement, [database.name]) == before
+
+
+def test_with_near_bytes_a_hit_sends_nothing_to_the_cluster(new_queries, pool, relay):
+    queries = new_queries(relay.url, near_bytes=1 << 20)
+
+    def hits_without_a_read():
+        before = relay.requests.count(b"HOARD.GET")
+        return outcome(queries, pool)[1] == "hit" and relay.requests.count(b"HOARD.GET") == before
+
+    until(hits_without_a_read)
 
 
 def test_the_bell_of_another_process_ends_the_trust(new_queries, pool, database, monkeypatch):
@@ -387,6 +399,22 @@ def test_roles_and_tenants_get_only_their_own_rows(queries, new_pool, database):
     assert outcome(queries, new_pool(role), "TABLE shops") == ([(1,)], "miss")
 
 
+def test_a_role_that_a_connection_has_got_in_its_pool_counts(queries, pool, database):
+    role = database.new_role()
+    assert outcome(queries, pool) == ([("tea",)], "miss")
+    uncached(pool, f"SET ROLE {role}")
+    with pytest.raises(Exception, match="permission denied for table products"):
+        queries.fetch(pool, NAMES)
+
+
+def test_the_versions_of_other_tenants_do_not_make_a_statement_busy(queries, pool, database):
+    for tenant in range(6):
+        database.execute(f"CREATE SCHEMA t{tenant}; CREATE TABLE t{tenant}.products AS TABLE products")
+        database.execute(f"SELECT scatterhoard_queries.watch('t{tenant}.products', NULL)")
+        queries.fetch(pool, f"SET search_path = t{tenant}")
+        assert outcome(queries, pool)[1] == "miss"
+
+
 def test_a_large_result_is_returned_but_not_stored(new_queries, pool):
     queries, sql = new_queries(result_bytes_max=1000), "SELECT repeat(name, %s) FROM products"
     for _ in range(2):
@@ -451,7 +479,7 @@ def test_without_a_cluster_queries_work_and_say_so_once(new_queries, pool, caplo
     assert sum("a query is not cached" in it.message for it in caplog.records) == 1
 
 
-def test_only_one_call_waits_for_a_frozen_cluster(new_queries, pool, relay, monkeypatch):
+def test_only_one_call_waits_for_a_frozen_cluster(new_queries, pool, relay, client, name, monkeypatch):
     queries, waits = new_queries(relay.url, timeout=0.5), []
     until(lambda: outcome(queries, pool)[1] == "hit")
     cluster = type(queries._core.store._bells._core().cluster)
@@ -460,11 +488,14 @@ def test_only_one_call_waits_for_a_frozen_cluster(new_queries, pool, relay, monk
         cluster, "_call", lambda *args, **more: waits.append(threading.get_ident()) or call(*args, **more)
     )
     relay.is_cut = lambda _: True
-    for name in ("a", "b", "c"):
-        queries.fetch(pool, "UPDATE products SET name = %s", [name])
-        assert outcome(queries, pool) == ([(name,)], "the cluster is unavailable")
+    for text in ("a", "b", "c"):
+        queries.fetch(pool, "UPDATE products SET name = %s", [text])
+        assert outcome(queries, pool) == ([(text,)], "the cluster is unavailable")
     assert waits.count(threading.get_ident()) == 1
+    client.set(f"{name}:bell:shops", "old")
+    queries.changed("shops")
     relay.is_cut = lambda _: False
+    until(lambda: not client.exists(f"{name}:bell:shops"))
     until(lambda: outcome(queries, pool) == ([("c",)], "hit"))
 
 
@@ -564,12 +595,42 @@ def test_a_local_setting_has_its_own_results(queries, engine):
         assert connection.scalar(hour) == "1 day"
 
 
-def test_a_role_that_a_listener_of_the_pool_selects_counts(queries, engine, database):
-    roles = ["app", database.new_role()]
-    sa.event.listen(engine, "checkout", lambda it, *_: it.cursor().execute(f"SET ROLE {roles.pop(0)}"))
-    assert queries.fetch(engine, NAMES) == [("tea",)]
+@pytest.mark.parametrize("event", ["checkout", "begin"])
+def test_a_role_that_a_listener_selects_counts(queries, engine, database, event):
+    def select_role(connection, *_):
+        getattr(connection, "connection", connection).cursor().execute(f"SET ROLE {roles.pop(0)}")
+
+    roles = ["app", "app", database.new_role()]
+    sa.event.listen(engine, event, select_role)
+    assert queries.fetch(engine, NAMES) == queries.fetch(engine, NAMES) == [("tea",)]
     with pytest.raises(sa.exc.ProgrammingError, match="permission denied"):
         queries.fetch(engine, NAMES)
+
+
+def test_other_listeners_of_the_dialect_still_run(queries, engine):
+    statements = []
+    sa.event.listen(engine, "do_execute", lambda _, sql, *__: statements.append(sql))
+    with orm.Session(engine) as session:
+        assert (names(session), "FROM products" in statements[-1]) == (["tea"], True)
+
+
+def test_a_caller_with_locks_does_not_wait_for_a_load_behind_a_migration(queries, engine, database):
+    def count_waiting():
+        return database.execute("SELECT count(*) FROM pg_locks WHERE NOT granted")[0][0]
+
+    with database.connect() as migrator, orm.Session(engine) as other, orm.Session(engine) as first:
+        first.get(Product, 1)
+        migration = in_thread(migrator.execute, "ALTER TABLE products ADD note text")
+        until(lambda: count_waiting() == 1)
+        load = in_thread(names, other)
+        until(lambda: count_waiting() == 2)
+        try:
+            # Half of the lease.
+            assert in_thread(names, first).result(PATIENCE) == ["tea"]
+        finally:
+            first.commit()
+        migration.result()
+        assert load.result() == ["tea"]
 
 
 def test_a_failed_check_leaves_the_transaction_usable(queries, engine, database):

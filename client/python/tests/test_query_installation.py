@@ -37,7 +37,7 @@ def queries(*tables, **options):
 
 
 def problems(status):
-    return [it.problem for it in status]
+    return [it.problem and it.problem.partition(";")[0] for it in status]
 
 
 def test_a_second_installation_changes_no_trigger_and_removal_leaves_nothing(database, engine):
@@ -107,7 +107,7 @@ def test_an_installation_waits_for_a_long_transaction_and_lets_others_write(data
 
 def test_a_role_without_rights_gets_an_error_and_can_use_the_script_of_an_administrator(database):
     role = database.new_role()
-    database.execute(f"ALTER TABLE a OWNER TO {role}")
+    database.execute(f"ALTER TABLE a OWNER TO {role}; GRANT SELECT ON b TO {role}")
     with database.connect(role) as connection:
         with pytest.raises(InstallFailed, match="cannot create the schema scatterhoard_queries: permission denied"):
             queries("a").install(connection)

@@ -64,8 +64,8 @@ def _end(end: Callable[[], object], observers: dict[type, Observer]) -> object:
 def _prepare_cursor(prepare: Callable[[Any], Any], cursor: Any) -> Any:
     wrapper = prepare(cursor)
     wrapper_class: type = type(wrapper)
-    driver_class: type = cursor.__class__
-    wrapper.__class__ = _observed_class(wrapper_class, driver_class)
+    # Programs use `hasattr` to tell the drivers apart.
+    wrapper.__class__ = _observed_class(wrapper_class, *[it for it in METHODS if hasattr(cursor, it)])
     return wrapper
 
 
@@ -131,12 +131,14 @@ def _stream(self: ObservedCursor, query: Any, *args: Any, **kwargs: Any) -> Iter
         yield from self._inherited("stream")(query, *args, **kwargs)
 
 
-@functools.cache
-def _observed_class(wrapper: type, driver: type) -> type:
-    """Programs use `hasattr` to tell the drivers apart, so it has only the methods of this one."""
-    methods: dict[str, Any] = {it: functools.partialmethod(_call, it) for it in (*STATEMENT_METHODS, *OPAQUE_METHODS)}
-    methods |= {"copy": _copy, "stream": _stream}
-    return type(wrapper.__name__, (ObservedCursor, wrapper), {it: methods[it] for it in methods if hasattr(driver, it)})
+METHODS: dict[str, Any] = {it: functools.partialmethod(_call, it) for it in (*STATEMENT_METHODS, *OPAQUE_METHODS)}
+METHODS |= {"copy": _copy, "stream": _stream}
+
+
+# Bounded, because tracers create classes at run time.
+@functools.lru_cache
+def _observed_class(wrapper: type, *methods: str) -> type:
+    return type(wrapper.__name__, (ObservedCursor, wrapper), {it: METHODS[it] for it in methods})
 
 
 class Writing(Observer):

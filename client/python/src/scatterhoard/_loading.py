@@ -16,6 +16,7 @@ it without a result, and never waits for a value that is known to be uncacheable
 import contextlib
 import contextvars
 import itertools
+import math
 import threading
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -79,6 +80,8 @@ class Call:
     """Those of other processes, at the last lookup."""
     samples: dict[bytes, bytes | None] | None = None
     """Its fresh hits, if they are to be verified."""
+    gives_up_at: float = math.inf
+    """From then on it waits for no other caller, whatever their leases."""
 
     def record_leases(self, replies: Mapping[bytes, Reply]) -> None:
         """A lease with more time left than before is another one."""
@@ -212,10 +215,12 @@ class Core:
         *,
         prefers_stored: bool = False,
         is_verifiable: bool = True,
+        patience: float = math.inf,
     ) -> dict[bytes, Any]:
         """Returns a value or None for each of the names, which must differ. With `prefers_stored`, a value that was
-        stored during the load replaces the result of the loader."""
+        stored during the load replaces the result of the loader. `patience` limits the wait for other callers."""
         call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored, {}, {}, {}, {})
+        call.gives_up_at = call.started_at + patience
         if self._settings.verify and is_verifiable and chance() < self._settings.verify:
             call.samples = {}
         requested = names
@@ -309,6 +314,7 @@ class Core:
                 elif (
                     (call.deadlocked and name in call.deadlocked)
                     or call.vain_waits_count >= VAIN_WAITS_MAX
+                    or now >= call.gives_up_at
                     or self.process.uncached.reason(name) is Reason.UNENCODED
                 ):
                     call.flights[name] = Flight(deadline)
@@ -348,10 +354,11 @@ class Core:
 
     async def _wait_for_flight(self, call: Call, flight: Flight, wait: Wait) -> bool:
         """Returns true if it has ended."""
+        deadline = min(flight.deadline, call.gives_up_at)
         while not call.deadlocked:
-            if await flight.signals[call.tick].wait(min(flight.deadline - monotonic(), flight.check_seconds())):
+            if await flight.signals[call.tick].wait(min(deadline - monotonic(), flight.check_seconds())):
                 return True
-            if monotonic() >= flight.deadline:
+            if monotonic() >= deadline:
                 break
             call.deadlocked = wait.deadlocked()
         return False
@@ -420,7 +427,7 @@ class Core:
         # The names to load although another caller has their lease.
         contested = {}
         call.record_leases(replies)
-        has_given_up = monotonic() - call.started_at > WAIT_LEASES_MAX * self._settings.lease
+        has_given_up = monotonic() > min(call.started_at + WAIT_LEASES_MAX * self._settings.lease, call.gives_up_at)
         # The lease may belong to the call that this one has interrupted.
         has_given_up |= isinstance(self.near, Bypass)
         for name, reply in replies.items():

@@ -5,7 +5,7 @@ import functools
 import re
 from typing import NamedTuple
 
-WORD = re.compile(r"\w+")
+WORD = re.compile(r"[^\W\d]\w*")
 QUOTED = re.compile(r"""'[^'\\]*+'|"[^"]*+"|--[^\n\r]*+|/\*(?:(?!/\*|\*/).)*+\*/""", re.S)
 VERB = re.compile(r"(?:\A|;)(?:[\s(]|--[^\n]*+|/\*.*?\*/)*+(\w+)", re.S)
 # A query without a table is mostly the call of a function, which may do anything.
@@ -60,8 +60,8 @@ def words_of(text: str) -> frozenset[str]:
 
 def _effect(sql: str) -> Effect:
     code = QUOTED.sub(_placeholder, sql).lower()
-    if "'" in code or "$" in code:
-        # After a backslash or a dollar quote, the end of a string is uncertain.
+    # After a backslash or a dollar quote, the end of a string is uncertain.
+    if not (is_certain := "'" not in code and "$" not in code):
         code = sql.lower()
     verbs = VERB.findall(code)
     if not verbs or not KNOWN.issuperset(verbs) or ("commit" in verbs and "prepared" in code):
@@ -71,7 +71,8 @@ def _effect(sql: str) -> Effect:
     may_set = not (is_single and is_ordinary) or "set_config" in sql.lower()
     code, locks_count = ROW_LOCK.subn("", code)
     if verb in WRITES or ((verb in ("with", "explain") or not is_single) and WRITE.search(code)):
-        return Effect(may_set, True, words_of(sql), bool(DELETION.search(code)))
+        names = QUOTED.sub(lambda it: it[0] if it[0][0] == '"' else " ", sql) if is_certain else sql
+        return Effect(may_set, True, words_of(names), bool(DELETION.search(code)))
     calls = verb in QUERIES and not is_ordinary and "(" in code
     return Effect(may_set, locks_count > 0, calls=calls) if may_set or locks_count else NONE
 

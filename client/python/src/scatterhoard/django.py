@@ -36,6 +36,7 @@ from ._keys import encode_key
 from ._loading import Core
 from ._lock import Lock
 from ._resp import Command, Reply
+from ._runtime import Loader
 from ._scripts import INCREMENT
 from ._settings import Lifetime, Options, _flag, check_options, milliseconds
 from ._stats import Stats
@@ -85,6 +86,15 @@ def _if_ignored(result: Callable[[], Any]) -> Callable[[F], F]:
         return cast(F, call)
 
     return decorate
+
+
+async def _load_committed(load: Loader, uncommitted: dict[bytes, Any], names: list[bytes]) -> dict[bytes, Any]:
+    """The loader itself may write, as `get_or_create` does. Then only its caller gets the result."""
+    values = await load(names)
+    if is_writing():
+        uncommitted |= values
+        return {}
+    return values
 
 
 def _strict_users(params: dict[str, Any]) -> list[str]:
@@ -159,31 +169,18 @@ class ScatterhoardCache(BaseCache):
             return super().get_or_set(key, default, timeout, version)
         value = self._cache._last_core.get_near(name, self._codec)
         if value is ...:
-            if self._bypasses_after_write and callable(default):
-                return self._load_committed(name, default, lifetime)
             load = load_one(default if callable(default) else lambda: default)
+            uncommitted: dict[bytes, Any] = {}
+            if self._bypasses_after_write:
+                load = functools.partial(_load_committed, load, uncommitted)
             # A constant is a first value, and no source.
             work = self._core.get_or_load(
                 [name], load, self._codec, lifetime, prefers_stored=True, is_verifiable=callable(default)
             )
-            return run(work)[name]
+            return (run(work) | uncommitted)[name]
         if self._cache._verify and callable(default) and chance() < self._cache._verify:
             self._core.verify_near([name], load_one(default), self._codec)
         return value
-
-    def _load_committed(self, name: bytes, loader: Callable[[], Any], lifetime: Lifetime) -> Any:
-        """The loader itself may write, as `get_or_create` does. Then only its caller gets the result."""
-        uncommitted = []
-
-        async def load(names: list[bytes]) -> dict[bytes, Any]:
-            values = await load_one(loader)(names)
-            if not is_writing():
-                return values
-            uncommitted.append(values[name])
-            return {}
-
-        value = run(self._core.get_or_load([name], load, self._codec, lifetime, prefers_stored=True))[name]
-        return uncommitted[0] if uncommitted else value
 
     # `Any`, here and below, lets a subclass keep the signatures of Django, which return None.
     def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:

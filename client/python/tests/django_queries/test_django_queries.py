@@ -4,9 +4,11 @@ import asyncio
 import contextlib
 import copy
 import datetime as dt
+import gc
 import io
 import os
 import pickle
+import weakref
 
 import project
 import pytest
@@ -15,7 +17,7 @@ from django.core.cache import caches
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
 from django.db import DataError, connection, connections, transaction
-from django.db.backends.postgresql.psycopg_any import DateTimeTZRange, is_psycopg3
+from django.db.backends.postgresql.psycopg_any import DateTimeTZRange, is_psycopg3, sql
 from django.db.models import Case, Count, Exists, F, OuterRef, Prefetch, Subquery, Sum, When, signals
 from django.db.models.expressions import RawSQL
 from django.db.models.functions import Coalesce, Now, TruncDay
@@ -133,6 +135,19 @@ def test_all_reads_of_a_queryset_hit(tea):
     assert twice(pickle.loads(pickle.dumps(products.all())).named("tea").count) == (1, ["hit"])
 
 
+def test_a_related_manager_keeps_its_joins(tea):
+    through = {"product__shop__name": "corner"}
+    for tags in (tea.tags, tea.tags.all(), tea.tags.values_list("name")):
+        assert str(cached(tags).filter(**through).query) == str(tags.filter(**through).query)
+        assert list(cached(tags).filter(**through)) == list(tags.filter(**through))
+
+
+def test_composed_sql_is_cached():
+    with CaptureQueriesContext(connection):
+        statement = sql.SQL("SELECT name FROM {}").format(sql.Identifier("shop_tag"))
+        assert twice(lambda: fetch(statement)) == ([("green",)], ["hit"])
+
+
 def test_models_have_the_values_and_types_of_an_uncached_query():
     start = dt.datetime(2020, 1, 1, tzinfo=dt.UTC)
     Product.objects.update(details={"a": [1, None]}, sizes=[1, 2], season=DateTimeTZRange(start, None))
@@ -230,8 +245,8 @@ def copy_tag():
 
 def execute(*statements):
     with connection.cursor() as cursor:
-        for sql in statements:
-            cursor.execute(sql)
+        for statement in statements:
+            cursor.execute(statement)
 
 
 def call_function():
@@ -340,14 +355,24 @@ def test_views_hit_with_atomic_requests_and_in_async_code(monkeypatch):
 
 
 def test_the_key_has_the_sql_after_all_wrappers_but_no_comment():
-    def rewrite(execute, sql, *rest):
+    def rewrite(execute, text, *rest):
         return execute(
-            sql.replace('FROM "shop_tag"', 'FROM "Shops" AS shop_tag') + f" /* {os.urandom(4).hex()} */", *rest
+            text.replace('FROM "shop_tag"', 'FROM "Shops" AS shop_tag') + f" /* {os.urandom(4).hex()} */", *rest
         )
 
     assert names(Tag.objects) == ["green"]
     with connection.execute_wrapper(rewrite):
         assert twice(lambda: names(Tag.objects)) == (["corner"], ["hit"])
+
+
+def test_a_class_of_cursors_for_each_connection_is_not_kept():
+    factory = connection.connection.cursor_factory
+    connection.connection.cursor_factory = traced = type("Traced", (factory,), {})
+    names()
+    connection.connection.cursor_factory = factory
+    traced = weakref.ref(traced)
+    gc.collect()
+    assert traced() is None
 
 
 def test_another_database_has_its_own_results_before_during_and_after_migrate(postgres):
@@ -374,8 +399,11 @@ def test_tests_of_an_application_need_no_cluster_and_no_postgresql(caplog):
         with override_settings(CACHES={"default": {"BACKEND": BACKEND} | cache}):
             Product.objects.update(name="coffee")
             assert twice(names) == (["coffee"], ["bypass"])
+    with override_settings(SCATTERHOARD_QUERIES={"cache": "missing"}):
+        assert names() == ["coffee"]
     reasons = [it.message for it in caplog.records if "a query is not cached" in it.message]
-    assert [it.rpartition(" is ")[2] for it in reasons] == ["SQLite", "not a Scatterhoard cluster", "unavailable"]
+    absent = "not a Scatterhoard cluster"
+    assert [it.rpartition(" is ")[2] for it in reasons] == ["SQLite", absent, "unavailable", absent]
 
 
 def test_the_command_shows_prints_and_removes(database):
@@ -412,7 +440,6 @@ def test_migrate_only_warns_if_it_may_not_install(postgres, monkeypatch, capsys)
         ({"models": ["shops"]}, "'shops' is neither an installed app nor a model"),
         ({"models": ["shop.Order"]}, "doesn't have a 'Order' model"),
         ({"MODELS": ["shop"]}, "unknown option MODELS; there are models"),
-        ({"cache": "queries"}, "CACHES has no cache 'queries'"),
         ({"ttl": "10"}, "ttl must be seconds"),
     ],
 )

@@ -22,8 +22,8 @@ class Queries:
     `scatterhoard.queries` instead.
 
     A result contains each commit that ended `max_staleness` before the call, whoever wrote it, and at once the commits
-    of attached engines and of `fetch`. Where that cannot be proven, the query reads the database. No error of the cache
-    reaches a query.
+    of `fetch` and of attached engines without asyncio. Where that cannot be proven, the query reads the database. No
+    error of the cache reaches a query.
 
     `urls` are those of a `Cache`. `tables` are the tables that cached queries may read: `name` or `schema.name` in
     their exact case, or tables and models of SQLAlchemy. Create it once. All threads may use it, also after `fork`.
@@ -127,12 +127,11 @@ class Queries:
     def _fetch(self, connection: Any, sql: Any, params: Params) -> list[Row]:
         core, session = self._core, session_of(connection)
         with contextlib.closing(session.driver.cursor(connection) if session else connection.cursor()) as cursor:
-            if hasattr(sql, "as_string"):
-                sql = sql.as_string(cursor)
             execute = functools.partial(cursor.execute, sql, *(() if params is None else [params]))
             try:
                 served = None
                 if session:
+                    session.leave_pool()
                     core.commits.before(session, sql)
                     served = core.reader.read(session, cursor, sql, params, execute)
                 else:

@@ -1,25 +1,32 @@
-"""Observes the statements of the ORM, and announces its commits: first to this process, and then by the bells."""
+"""Observes the statements of the ORM, and announces its commits: first to this process, and then by the bells.
+
+Between transactions, it also sweeps the marks that strict transactions have left.
+"""
 
 from collections.abc import Collection, Iterable
 
+from .._clock import boottime
 from .._statements import NONE, effect_of, words_of
 from .drivers import IDLE
-from .memo import DEFINITIONS, record_commit
+from .memo import DEFINITIONS, Memo, record_commit, valid_for
 from .sessions import Session
 from .store import Store
 from .tables import TableName
+
+SWEEP_SECONDS = 60
 
 
 class Commits:
     def __init__(self, store: Store, tables: Iterable[TableName]) -> None:
         self._store = store
         self._words = {it.unqualified: words_of(it.name) for it in tables}
+        self._swept = Memo[bool]()
 
     def before(self, session: Session, sql: object) -> None:
         """Call this before each statement."""
         # The last transaction may have ended unobserved.
         self.after(session)
-        if (effect := effect_of(sql)) is NONE:
+        if (effect := effect_of(session.text_of(sql))) is NONE:
             return
         if effect.may_set:
             session.has_set = True
@@ -33,14 +40,20 @@ class Commits:
 
     def after(self, session: Session) -> None:
         """Call this after each statement and commit, also if it has failed: its outcome may be unknown."""
-        if not (session.has_written or session.has_set) or session.status() != IDLE:
-            return
+        if (session.has_written or session.has_set) and session.status() == IDLE:
+            self._end_transaction(session)
+        if session.has_marks and not self._swept.get(session.address, boottime()) and session.status() == IDLE:
+            self._swept.put(session.address, True, valid_for(SWEEP_SECONDS, subject=None))
+            session.sweep()
+
+    def _end_transaction(self, session: Session) -> None:
         if session.has_set:
             session.forget_scope()
         if session.has_defined:
             record_commit([DEFINITIONS])
         tables, session.changed = session.changed, set()
         session.has_written = session.has_set = session.has_defined = False
+        session.has_marks |= bool(tables)
         self.announce(tables)
 
     def announce(self, tables: Collection[str]) -> None:

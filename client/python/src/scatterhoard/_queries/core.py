@@ -27,4 +27,4 @@ class Core:
 
 
 def unsupported(database: str) -> Uncached:
-    return Uncached(f"cached queries need PostgreSQL with psycopg 2 or 3 and without asyncio, but this is {database}")
+    return Uncached(f"cached queries need PostgreSQL with psycopg 2 or 3, without asyncio, but this is {database}")

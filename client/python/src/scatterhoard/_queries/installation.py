@@ -28,14 +28,9 @@ TRIGGERS = """
     SELECT nspname, relname, obj_description(t.oid, 'pg_trigger'), pg_table_is_visible(c.oid)
     FROM pg_trigger t JOIN pg_class c ON c.oid = tgrelid JOIN pg_namespace n ON n.oid = relnamespace
     WHERE tgname = 'scatterhoard_mark' ORDER BY 1, 2"""
-# Unlike `versions`, it also works in a transaction that has written.
 PROBLEM = """
-    SELECT coalesce(scatterhoard_queries.obstacle(target), CASE
-        WHEN id IS NULL THEN 'has no working trigger'
-        WHEN scatterhoard_queries.era() IS NULL THEN 'may have writes that were not marked'
-        WHEN (scatterhoard_queries.marks_of(id)).tokens IS NULL THEN 'has no valid mark' END),
-        scatterhoard_queries.obstacle(target) IS NULL
-    FROM to_regclass(%s) target, scatterhoard_queries.trigger_of(target)"""
+    SELECT problem, scatterhoard_queries.obstacle(target) IS NULL AND has_any_column_privilege(target, 'SELECT')
+    FROM scatterhoard_queries.versions(ARRAY[%s]), to_regclass(name) target"""
 # Counts the functions that other roles cannot call.
 LACKING_GRANTS = """
     SELECT count(*) FROM pg_proc WHERE pronamespace = 'scatterhoard_queries'::regnamespace
@@ -117,7 +112,11 @@ class Installer:
             if not problem and self._step("inspect it", LACKING_GRANTS)[0][0]:
                 problem = "needs functions that not all roles may call"
         except InstallFailed as error:
-            problem = f"cannot be checked: {error}" if self._format() else "has no working trigger"
+            problem = (
+                f"cannot be checked: {error}"
+                if self._format()
+                else "has no working trigger; install the cached queries"
+            )
             is_repairable = True
         return TableStatus(str(table), problem, bool(problem and is_repairable))
 

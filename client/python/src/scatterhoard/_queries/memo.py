@@ -15,7 +15,7 @@ DEFINITIONS = ""
 
 _next_number = itertools.count(1).__next__
 # For each table, a number that each commit replaces. All `Queries` of the process share it.
-_commits: dict[str, int] = {}
+_commits: dict[str | None, int] = {}
 
 
 def record_commit(subjects: Iterable[str]) -> None:
@@ -24,11 +24,11 @@ def record_commit(subjects: Iterable[str]) -> None:
 
 class Validity(NamedTuple):
     until: float
-    subject: str
+    subject: str | None
     commit: int | None
 
 
-def valid_for(seconds: float, subject: str = DEFINITIONS) -> Validity:
+def valid_for(seconds: float, subject: str | None = DEFINITIONS) -> Validity:
     """It also ends with the next commit to the subject. Call this before the query for a fact: a pause or a commit
     after that query must not extend the trust in it."""
     return Validity(boottime() + seconds, subject, _commits.get(subject))

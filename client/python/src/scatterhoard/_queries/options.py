@@ -5,6 +5,8 @@ from typing import TypedDict
 from .._settings import Seconds, _count, _seconds, check_options
 
 DEFAULT_NAME = "queries"
+# Half of the largest value, because the size of a result is estimated.
+RESULT_BYTES_MAX = 32 << 20
 
 
 class QueryOptions(TypedDict, total=False):
@@ -18,7 +20,7 @@ class QueryOptions(TypedDict, total=False):
     """Size of the results that each process keeps. If it is set, a hit sends nothing to the cluster, and may miss the
     commits of the ORM in other processes for 0.2 seconds. Default: 16 MiB, and each hit asks the cluster."""
     result_bytes_max: int
-    """A larger result is not cached. Default: 8 MiB."""
+    """A larger result is not cached. Default: 8 MiB; at most 32 MiB."""
     timeout: Seconds
     """Time after which the cluster counts as unavailable, at most `max_staleness`. Default: 1."""
     lease: Seconds
@@ -34,6 +36,8 @@ class Settings:
         self.ttl = _seconds("ttl", options.get("ttl", 600))
         self.near_bytes = _count("near_bytes", options.get("near_bytes", 0), 0)
         self.result_bytes_max = _count("result_bytes_max", options.get("result_bytes_max", 8 << 20), 1)
+        if self.result_bytes_max > RESULT_BYTES_MAX:
+            raise ValueError(f"result_bytes_max must be at most {RESULT_BYTES_MAX}")
         self.timeout = _seconds("timeout", options.get("timeout", 1))
         self.lease = _seconds("lease", options.get("lease", 12))
         self.name = options.get("name", DEFAULT_NAME)

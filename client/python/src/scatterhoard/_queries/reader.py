@@ -9,6 +9,7 @@ A check belongs to a table, so all statements share it. Unchanged tables keep th
 """
 
 import hashlib
+import math
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple
@@ -27,7 +28,6 @@ from .tables import TableName
 # Part of each key. Another encoding of results needs another number.
 RESULT_FORMAT = "1"
 ANALYSIS_SECONDS = 60
-SWEEP_SECONDS = 60
 # Each failed check is an error in the log of the database.
 FAILURE_PAUSE_SECONDS = 5
 # A statement is *busy* after so many misses in a row with new versions. Then the cache only costs time.
@@ -35,13 +35,17 @@ BUSY_MISSES, BUSY_PAUSE_SECONDS = 4, 1
 LARGE_PAUSE_SECONDS = 60
 # A table that has changed recently will probably change soon, and its results are garbage then.
 TTL_PER_AGE, TTL_SECONDS_MIN = 10, 5
+# The load of another caller can wait behind a migration that waits for the locks of this one. PostgreSQL cannot see
+# that deadlock, so a caller in a transaction ends it after the usual `deadlock_timeout`.
+LOCKED_WAIT_SECONDS = 1
 # A new scope and new versions can each take one more attempt.
 ATTEMPTS_COUNT_MAX = 3
 
-VERSIONS = "v.name, version, problem, age::text, has_namesake FROM scatterhoard_queries.versions(%s::text[]) v"
-ANALYSIS = """scatterhoard_queries.unrepeatable(%s::text[], %s::text[], %s::text[]), r.*
-    FROM (SELECT) one LEFT JOIN scatterhoard_queries.relations(%s::text[]) r ON true"""
+VERSIONS = ", scatterhoard_queries.versions(%s::text[])"
+ANALYSIS = """, scatterhoard_queries.unrepeatable(%s::text[], %s::text[], %s::text[])
+    LEFT JOIN scatterhoard_queries.relations(%s::text[]) ON true"""
 
+STREAMED = "it streams its rows"
 BUSY = "its tables change too often"
 
 
@@ -88,6 +92,7 @@ class Call:
     started_at: float
     template: int
     """The hash of the SQL without its values."""
+    may_hold_locks: bool
     result: Result | None = None
     """Set once the statement has run."""
 
@@ -113,7 +118,6 @@ class Reader:
         self._streaks = Memo[Streak]()
         # The reasons to bypass a database, a template or a statement for a while.
         self._pauses = Memo[tuple[type[Uncached], str]]()
-        self._swept = Memo[bool]()
 
     def read(
         self, session: Session, cursor: Any, sql: Any, params: Any, execute: Callable[[], object], tenant: object = None
@@ -121,7 +125,7 @@ class Reader:
         """Returns a cursor with the rows, or None if the caller must execute the statement as usual. `execute` runs it
         on `cursor`. Raises only the errors of the statement, and that of a lost connection."""
         text = sql if isinstance(sql, str) else repr(sql)
-        call = Call(session, cursor, execute, tenant, boottime(), hash(text))
+        call = Call(session, cursor, execute, tenant, boottime(), hash(text), session.status() != IDLE)
         try:
             result = self._read(call, sql, params)
         except Uncached as reason:
@@ -134,19 +138,18 @@ class Reader:
 
     def _read(self, call: Call, sql: Any, params: Any) -> Result:
         session, now = call.session, call.started_at
-        self._raise_if_paused(call.template, now)
+        if getattr(call.cursor, "name", None):
+            raise Expected(STREAMED)
         self._raise_if_paused(session.address, now)
-        if not self._swept.get(session.address, now) and session.status() == IDLE:
-            self._swept.put(session.address, True, valid_for(SWEEP_SECONDS))
-            session.sweep()
         scope = session.scope(now - self._settings.max_staleness, call.tenant)
+        self._raise_if_paused((scope, call.template), now)
         try:
             text, binding = session.driver.render(call.cursor, sql, params)
         except Exception as error:
             raise_interruption(error)
             raise Expected("the driver cannot render the statement") from None
         statement = lex(text, binding)
-        self._raise_if_paused(hash(statement.text), now)
+        self._raise_if_paused((scope, hash(statement.text)), now)
         for _ in range(ATTEMPTS_COUNT_MAX):
             try:
                 return self._attempt(call, scope, statement)
@@ -175,9 +178,10 @@ class Reader:
                 raise Uncached(f"the table {table.name} {check.problem}")
         query = Query(scope, statement, analysis, tables, [it.version for it in checks])
         ttl = min(self._settings.ttl, max(TTL_SECONDS_MIN, TTL_PER_AGE * min(it.age for it in checks)))
-        result = self._store.get_or_load(_key(query), lambda: self._load(call, query), ttl)
+        patience = LOCKED_WAIT_SECONDS if call.may_hold_locks else math.inf
+        result = self._store.get_or_load(_key(query), lambda: self._load(call, query), ttl, patience)
         if call.result is None:
-            self._streaks.remove(call.template)
+            self._streaks.remove((scope, call.template))
         return result
 
     def _trusted_checks(self, call: Call, scope: Scope, tables: list[Table]) -> list[Check]:
@@ -213,14 +217,14 @@ class Reader:
         result = call.result = session.driver.capture(call.cursor, call.execute)
         if result.size() > (size_max := self._settings.result_bytes_max):
             reason = f"the result exceeds result_bytes_max, {size_max} bytes"
-            self._pause(hash(query.statement.text), Uncached, reason, LARGE_PAUSE_SECONDS)
+            self._pause((query.scope, hash(query.statement.text)), Uncached, reason, LARGE_PAUSE_SECONDS)
             raise Uncached(reason)
         if not query.analysis.is_confirmed:
             if (again := self._analyse(call, query.scope, query.statement)) != Analysis(query.analysis.tables):
                 raise Expected("a table or function was created or dropped during the query")
             again.is_confirmed = True
         is_unchanged = self._has_versions(call, query)
-        self._count_miss(call, query.versions)
+        self._count_miss(call, query)
         if not is_unchanged:
             raise Expected("a table has changed during the query")
         return result
@@ -242,12 +246,13 @@ class Reader:
                 analysis.problem = "the statement reads no table"
         return self._analyses.put((scope, statement.digest), analysis, validity)
 
-    def _count_miss(self, call: Call, versions: Sequence[str | None]) -> None:
-        last = self._streaks.get(call.template, call.started_at)
-        count = last.misses_count + 1 if last and last.versions != versions else 1
-        self._streaks.put(call.template, Streak(versions, count), valid_for(2 * BUSY_PAUSE_SECONDS))
+    def _count_miss(self, call: Call, query: Query) -> None:
+        key = query.scope, call.template
+        last = self._streaks.get(key, call.started_at)
+        count = last.misses_count + 1 if last and last.versions != query.versions else 1
+        self._streaks.put(key, Streak(query.versions, count), valid_for(2 * BUSY_PAUSE_SECONDS))
         if count >= BUSY_MISSES:
-            self._pause(call.template, Expected, BUSY, BUSY_PAUSE_SECONDS)
+            self._pause(key, Expected, BUSY, BUSY_PAUSE_SECONDS)
 
     def _pause(self, key: Hashable, kind: type[Uncached], reason: str, seconds: float) -> None:
         self._pauses.put(key, (kind, reason), valid_for(seconds))

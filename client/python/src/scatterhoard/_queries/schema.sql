@@ -33,42 +33,37 @@ CREATE SEQUENCE IF NOT EXISTS scatterhoard_queries.skips;
 
 -- WRITERS
 
--- A transaction owns a lane until it ends. So writers never wait for each other, and the last mark of a lane is always
--- that of its last commit.
-CREATE OR REPLACE FUNCTION scatterhoard_queries.add_mark(id integer) RETURNS void
+-- The function of all triggers. If it cannot mark, the write still succeeds, and is counted in `skips`. Catching the error
+-- takes a subtransaction, but only one for each table and transaction.
+CREATE OR REPLACE FUNCTION scatterhoard_queries.mark() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET row_security = off SET enable_seqscan = off SET enable_sort = off SET jit = off
 AS $$
 DECLARE
+  id integer := TG_ARGV[0];
   own_lane integer := 0;
-BEGIN
-  WHILE NOT pg_try_advisory_xact_lock(id, own_lane) LOOP
-    own_lane := own_lane + 1;
-  END LOOP;
-  -- A stricter transaction could fail to serialize. It leaves the previous mark to sweep().
-  IF current_setting('transaction_isolation') = 'read committed' THEN
-    DELETE FROM scatterhoard_queries.marks WHERE ctid = (
-      SELECT ctid FROM scatterhoard_queries.marks WHERE trigger_id = id AND lane = own_lane ORDER BY serial DESC LIMIT 1);
-  END IF;
-  INSERT INTO scatterhoard_queries.marks (trigger_id, lane) VALUES (id, own_lane);
-END $$;
-
--- The function of all triggers. If it cannot mark, the write still succeeds, and is counted in `skips`. Catching the error
--- takes a subtransaction, but only one for each table and transaction.
-CREATE OR REPLACE FUNCTION scatterhoard_queries.mark() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
   -- The rollback of a savepoint undoes this setting together with the mark.
   marked text := current_setting('scatterhoard_queries.marked', true);
-  entry text := concat('(', TG_ARGV[0], ' in ', pg_current_xact_id(), ')');
+  entry text := concat('(', id, ' in ', pg_current_xact_id(), ')');
   skips_count bigint;
 BEGIN
   IF strpos(marked, entry) > 0 THEN
     RETURN NULL;
   END IF;
   BEGIN
-    PERFORM scatterhoard_queries.add_mark(TG_ARGV[0]::integer);
+    -- A transaction owns a lane until it ends. So writers never wait for each other, and the last mark of a lane is
+    -- always that of its last commit.
+    WHILE NOT pg_try_advisory_xact_lock(id, own_lane) LOOP
+      own_lane := own_lane + 1;
+    END LOOP;
+    -- A stricter transaction could fail to serialize. It leaves the previous mark to sweep().
+    IF current_setting('transaction_isolation') = 'read committed' THEN
+      UPDATE scatterhoard_queries.marks SET serial = DEFAULT, token = DEFAULT, created = DEFAULT WHERE ctid = (
+        SELECT ctid FROM scatterhoard_queries.marks WHERE trigger_id = id AND lane = own_lane ORDER BY serial DESC LIMIT 1);
+    END IF;
+    IF NOT FOUND THEN
+      INSERT INTO scatterhoard_queries.marks (trigger_id, lane) VALUES (id, own_lane);
+    END IF;
   EXCEPTION WHEN OTHERS THEN
     -- The dependency of the trigger leads to the sequence, also if its schema is renamed or forbidden.
     SELECT nextval(seqrelid) INTO skips_count
@@ -81,7 +76,7 @@ BEGIN
         HINT = 'Install the cached queries again.';
     END IF;
   END;
-  PERFORM set_config('scatterhoard_queries.marked', concat(marked, entry), true);
+  marked := set_config('scatterhoard_queries.marked', concat(marked, entry), true);
   RETURN NULL;
 END $$;
 
@@ -104,6 +99,27 @@ END $$;
 
 
 -- READERS
+
+-- Connections with equal `settings` get equal results from equal versions. They share their versions if `server` is
+-- equal, too. The list has the settings on which repeatable functions and the text of values depend. Readers use
+-- no version in a transaction that has written or is stricter than READ COMMITTED: it does not see just the last commit.
+CREATE OR REPLACE FUNCTION scatterhoard_queries.scope(
+  OUT server text, OUT settings text, OUT isolation text, OUT has_written boolean, OUT may_switch_role boolean)
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+  SELECT concat(pg_postmaster_start_time(), ' ', oid) INTO server FROM pg_database WHERE datname = current_database();
+  settings := ARRAY[
+    current_database(), current_user, session_user, current_schemas(true)::text,
+    current_setting('TimeZone'), current_setting('DateStyle'), current_setting('IntervalStyle'),
+    current_setting('extra_float_digits'), current_setting('bytea_output'), current_setting('client_encoding'),
+    current_setting('lc_monetary'), current_setting('lc_numeric'), current_setting('lc_time'),
+    current_setting('default_text_search_config'), current_setting('array_nulls'), current_setting('transform_null_equals')
+  ]::text[];
+  isolation := current_setting('transaction_isolation');
+  has_written := pg_current_xact_id_if_assigned() IS NOT NULL;
+  may_switch_role := EXISTS (
+    SELECT FROM pg_roles WHERE oid >= 16384 AND rolname <> session_user AND pg_has_role(session_user, oid, 'MEMBER'));
+END $$;
 
 -- Says why the rows of a table can change without its trigger, or differ between readers. NULL if they cannot.
 CREATE OR REPLACE FUNCTION scatterhoard_queries.obstacle(target oid) RETURNS text LANGUAGE plpgsql STABLE AS $$
@@ -183,17 +199,11 @@ RETURNS TABLE (name text, version text, problem text, age float8, has_namesake b
 LANGUAGE plpgsql STABLE SET lock_timeout = '100ms' SET plan_cache_mode = force_generic_plan SET jit = off
 AS $$
 DECLARE
-  era text;
+  era text := scatterhoard_queries.era();
   target oid;
   watcher record;
   marks record;
 BEGIN
-  -- Such a transaction does not see the last commit, or sees more.
-  IF pg_current_xact_id_if_assigned() IS NOT NULL OR current_setting('transaction_isolation') <> 'read committed' THEN
-    RETURN QUERY SELECT unnest(names), NULL, 'has no version in this transaction', NULL::float8, false;
-    RETURN;
-  END IF;
-  era := scatterhoard_queries.era();
   FOREACH name IN ARRAY names LOOP
     target := to_regclass(name);
     watcher := scatterhoard_queries.trigger_of(target);
@@ -289,6 +299,12 @@ BEGIN
   EXECUTE concat('LOCK TABLE ONLY ', target, ' IN SHARE UPDATE EXCLUSIVE MODE');
 END $$;
 
+CREATE OR REPLACE FUNCTION scatterhoard_queries.add_first_mark(id integer) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+  INSERT INTO scatterhoard_queries.marks (trigger_id, lane)
+  SELECT id, 0 WHERE NOT EXISTS (SELECT FROM scatterhoard_queries.marks WHERE trigger_id = id)
+$$;
+
 -- Gives a table its trigger, unless it has a working one, or could not be cached anyway. The comment of the trigger names
 -- the application that may remove it.
 CREATE OR REPLACE FUNCTION scatterhoard_queries.watch(table_name text, application text) RETURNS void
@@ -310,7 +326,7 @@ BEGIN
     'EXECUTE FUNCTION scatterhoard_queries.mark(', id, ')');
   EXECUTE concat('ALTER TABLE ', target, ' ENABLE ALWAYS TRIGGER scatterhoard_mark');
   EXECUTE concat('COMMENT ON TRIGGER scatterhoard_mark ON ', target, ' IS ', quote_nullable(application));
-  PERFORM scatterhoard_queries.add_mark(id);
+  PERFORM scatterhoard_queries.add_first_mark(id);
 END $$;
 
 CREATE OR REPLACE FUNCTION scatterhoard_queries.unwatch(target regclass) RETURNS void

@@ -12,18 +12,8 @@ from .drivers import IDLE, IN_TRANSACTION, Driver, Row, driver_of, isolated, sta
 from .reports import Expected, Uncached
 
 SERVER_VERSION_MIN = 140000
-# The settings that repeatable functions and the text of values depend on.
-SETTINGS = (
-    *("TimeZone", "DateStyle", "IntervalStyle", "extra_float_digits", "bytea_output", "client_encoding"),
-    *("default_text_search_config", "lc_monetary", "lc_numeric", "lc_time", "array_nulls", "transform_null_equals"),
-)
-# Each query of the library begins with these columns. They need no object of ours, and no right.
-STATE = f"""
-    concat(pg_postmaster_start_time(), (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database())),
-    ARRAY[current_database(), current_user, session_user, current_schemas(true)::text,
-        {", ".join(f"current_setting('{it}')" for it in SETTINGS)}]::text[]::text,
-    current_setting('transaction_isolation'), pg_current_xact_id_if_assigned()::text"""
-STATE_COLUMNS = 4
+# Each query of the library begins with the columns of `scope()`.
+SCOPE_COLUMNS = 5
 NOT_INSTALLED = {"3F000", "42883"}
 
 HAS_WRITTEN = "the transaction has written or locked rows"
@@ -35,7 +25,7 @@ class Scope(NamedTuple):
     server: str
     """The running server, and the database in it."""
     settings: str
-    """The name of the database, the roles, the search path and `SETTINGS`. A replica has those of its primary."""
+    """The name of the database, the roles, the search path, and more. A replica has those of its primary."""
 
 
 class ScopeChanged(Exception):
@@ -56,12 +46,15 @@ class Session:
         self.changed: set[str] = set()
         """The watched tables that the current transaction may have changed."""
         self.has_defined = False
+        self.has_marks = False
+        """It has used the objects of the library, so it is a candidate for a sweep."""
         self.seen: dict[str, str | None] = {}
         """The last version of each table on this connection."""
         self._asked_at = -math.inf
         self._reference = weakref.ref(connection)
         self._scope: Scope | None = None
         self._signs: object = None
+        self._may_switch_role = False
 
     def status(self) -> int:
         connection = self._reference()
@@ -69,6 +62,18 @@ class Session:
 
     def forget_scope(self) -> None:
         self._scope = None
+
+    def leave_pool(self) -> None:
+        """Listeners of pools often select a role on the driver's own cursor, which is not observed."""
+        if self._may_switch_role:
+            self.forget_scope()
+
+    def text_of(self, sql: Any) -> object:
+        """Renders the composed statements of psycopg."""
+        if hasattr(sql, "as_string"):
+            with contextlib.suppress(self.driver.error, TypeError, ValueError):
+                return sql.as_string(self._reference())
+        return sql
 
     def scope(self, since: float, tenant: object) -> Scope:
         """Asks the database, unless it has answered since then, and nothing suggests a change. Raises `Uncached`."""
@@ -78,7 +83,8 @@ class Session:
         info = connection.info
         if connection.closed or info.transaction_status not in (IDLE, IN_TRANSACTION):
             raise Expected("the connection is not usable")
-        signs = None if connection.autocommit else connection.isolation_level, tenant, info.parameter_status("TimeZone")
+        isolation = None if connection.autocommit else connection.isolation_level
+        signs = isolation, tenant, info.parameter_status("TimeZone"), info.parameter_status("session_authorization")
         if self._scope is None or self.has_set or signs != self._signs or self._asked_at < since:
             if info.server_version < SERVER_VERSION_MIN:
                 raise Uncached("cached queries need PostgreSQL 14 or later")
@@ -86,45 +92,44 @@ class Session:
                 raise Uncached("cached queries need standard_conforming_strings")
             self._scope = None
             self._signs = signs
-            self.ask("NULL", None)
+            self.ask("", None)
         assert self._scope
         return self._scope
 
-    def ask(self, select: str, params: Sequence[object] | None) -> list[Row]:
-        """Returns the rows of `SELECT select`, which must have at least one. Raises `Uncached` or `ScopeChanged`, and
-        the error of the driver if the connection is lost."""
+    def ask(self, joins: str, params: Sequence[object] | None) -> list[Row]:
+        """Returns the rows that `joins` adds to a FROM clause; there must be one. Raises `Uncached` or
+        `ScopeChanged`, and the error of the driver if the connection is lost."""
         connection: Any = self._reference()
         asked_at = boottime()
-        needs_savepoint = not connection.autocommit or self.status() != IDLE
+        needs_savepoint = self.status() != IDLE
         try:
             start = "SAVEPOINT scatterhoard; " if needs_savepoint else ""
-            rows = self.driver.run(connection, f"{start}SELECT {STATE}, {select}", params)
+            rows = self.driver.run(connection, f"{start}SELECT * FROM scatterhoard_queries.scope(){joins}", params)
         except self.driver.error as error:
             if connection.closed:
                 raise
             if needs_savepoint:
                 self.driver.run(connection, "ROLLBACK TO scatterhoard; RELEASE scatterhoard")
+            elif not connection.autocommit:
+                connection.rollback()
             raise CheckFailed(describe(error)) from None
         if needs_savepoint:
             self.driver.run(connection, "RELEASE scatterhoard")
+        self.has_marks = True
         self._accept(asked_at, rows[0])
-        return [it[STATE_COLUMNS:] for it in rows]
+        return [it[SCOPE_COLUMNS:] for it in rows]
 
     def sweep(self) -> None:
         """The connection must not be in a transaction."""
         connection: Any = self._reference()
-        try:
-            with isolated(self.driver, connection):
-                self.driver.run(connection, "SET LOCAL synchronous_commit = off; SELECT scatterhoard_queries.sweep()")
-        except self.driver.error:
-            if connection.closed:
-                raise
+        with contextlib.suppress(self.driver.error), isolated(self.driver, connection):
+            self.driver.run(connection, "SET LOCAL synchronous_commit = off; SELECT scatterhoard_queries.sweep()")
 
     def _accept(self, asked_at: float, row: Row) -> None:
-        server, settings, isolation, transaction_id = row[:STATE_COLUMNS]
+        server, settings, isolation, has_written, self._may_switch_role = row[:SCOPE_COLUMNS]
         assumed = self._scope
         self._scope = None
-        if transaction_id is not None:
+        if has_written:
             self.has_written = True
             raise Expected(HAS_WRITTEN)
         if isolation != "read committed":

@@ -1,4 +1,5 @@
-"""The adapter for SQLAlchemy 2. It works on the driver's rows, below the ORM."""
+"""The adapter for SQLAlchemy 2. It wraps methods of the dialect, so it works below the ORM and all listeners of events.
+The event `commit` would also be too early."""
 
 import contextlib
 import functools
@@ -9,8 +10,7 @@ from sqlalchemy import event
 from sqlalchemy.engine import Connection, Engine
 
 from .core import Core, unsupported
-from .reports import Expected
-from .sessions import Session, session_of
+from .sessions import session_of
 
 OPTION = "cached"
 
@@ -18,56 +18,62 @@ OPTION = "cached"
 def attach(core: Core, engine: Engine) -> None:
     # The copies that `execution_options` makes share the dialect.
     dialect: Any = engine.dialect
-    if (attached := vars(dialect).setdefault("_scatterhoard_adapter", adapter := Adapter(core))) is not adapter:
+    if (
+        attached := vars(dialect).setdefault("_scatterhoard_adapter", adapter := Adapter(core, dialect))
+    ) is not adapter:
         if attached.core is not core:
             raise ValueError("the engine is attached to another Queries; use one with all tables")
         return
-    # Listeners of the dialect get the final statement, after all listeners of the engine.
-    for name in ("do_execute", "do_execute_no_params", "do_executemany"):
-        event.listen(dialect, name, functools.partial(adapter.execute, getattr(dialect, name), name))
-    # The event `commit` comes before the commit.
-    dialect.do_commit = adapter.observed(dialect.do_commit, lambda it: it)
-    dialect.do_commit_twophase = adapter.observed(dialect.do_commit_twophase, lambda it: it.connection)
-    event.listen(engine.pool, "checkout", functools.partial(_on_checkout, engine))
+    for name in ("do_execute", "do_execute_no_params", "do_executemany", "do_commit", "do_commit_twophase"):
+        setattr(dialect, name, functools.partial(getattr(adapter, name), getattr(dialect, name)))
+    event.listen(engine.pool, "checkout", _on_checkout)
 
 
 class Adapter:
-    def __init__(self, core: Core) -> None:
-        self.core = core
+    """Each method gets the dialect's own as its first argument."""
 
-    def execute(self, method: Callable[..., object], name: str, cursor: Any, sql: str, *rest: Any) -> bool:
-        *values, context = rest
-        is_wanted = context is not None and context.execution_options.get(OPTION)
-        if not (session := context and _session(context.root_connection.connection)):
+    def __init__(self, core: Core, dialect: Any) -> None:
+        self.core = core
+        self._database = f"{dialect.name} with {dialect.driver}{' and asyncio' * dialect.is_async}"
+
+    def do_execute(self, own: Callable[..., None], cursor: Any, sql: str, params: Any, context: Any = None) -> None:
+        self._execute(functools.partial(own, cursor, sql, params, context), cursor, sql, params, context)
+
+    def do_execute_no_params(self, own: Callable[..., None], cursor: Any, sql: str, context: Any = None) -> None:
+        self._execute(functools.partial(own, cursor, sql, context), cursor, sql, None, context)
+
+    def do_executemany(self, own: Callable[..., None], cursor: Any, sql: str, params: Any, context: Any = None) -> None:
+        self._execute(functools.partial(own, cursor, sql, params, context), cursor, sql, None, context)
+
+    def do_commit(self, own: Callable[..., None], pooled: Any) -> None:
+        self._commit(functools.partial(own, pooled), pooled)
+
+    def do_commit_twophase(self, own: Callable[..., None], connection: Connection, *args: Any, **kwargs: Any) -> None:
+        self._commit(functools.partial(own, connection, *args, **kwargs), connection.connection)
+
+    def _execute(self, execute: Callable[[], None], cursor: Any, sql: str, params: Any, context: Any) -> None:
+        # A write runs the queries for its defaults in its own context.
+        is_wanted = context and context.execution_options.get(OPTION) and not (context.is_crud or context.executemany)
+        if (session := context and session_of(context.root_connection.connection.dbapi_connection)) is None:
             if is_wanted:
-                self.core.reports.bypassed(sql, unsupported(f"{context.dialect.name} with {context.dialect.driver}"))
-            return False
-        execute = functools.partial(method, cursor, sql, *rest)
+                self.core.reports.bypassed(sql, unsupported(self._database))
+            return execute()
         self.core.commits.before(session, sql)
         try:
-            served = None
-            if is_wanted and (name == "do_executemany" or getattr(cursor, "name", None)):
-                self.core.reports.bypassed(sql, Expected("it streams its rows, or has many sets of parameters"))
-            elif is_wanted:
-                served = self.core.reader.read(session, cursor, sql, values[0] if values else None, execute)
-            if served:
+            if is_wanted and (served := self.core.reader.read(session, cursor, sql, params, execute)):
                 context.cursor = served
             else:
                 execute()
         finally:
             self.core.commits.after(session)
-        return True
 
-    def observed(self, commit: Callable[..., None], pooled: Callable[[Any], Any]) -> Callable[..., None]:
-        def call(connection: Any, *args: Any, **kwargs: Any) -> None:
-            session = _session(pooled(connection))
-            try:
-                commit(connection, *args, **kwargs)
-            finally:
-                if session:
-                    self.core.commits.after(session)
-
-        return call
+    def _commit(self, commit: Callable[[], None], pooled: Any) -> None:
+        session = session_of(getattr(pooled, "dbapi_connection", pooled))
+        try:
+            commit()
+        finally:
+            if session:
+                self.core.commits.after(session)
 
 
 @contextlib.contextmanager
@@ -76,12 +82,6 @@ def driver_connection(bind: Engine | Connection) -> Iterator[Any]:
         yield connection.connection.dbapi_connection
 
 
-def _session(pooled: Any) -> Session | None:
-    return session_of(getattr(pooled, "dbapi_connection", pooled))
-
-
-def _on_checkout(engine: Engine, connection: Any, *_: object) -> None:
-    """Other listeners of this event often select a tenant or a role, on the driver's own cursor."""
-    listeners: Any = engine.pool.dispatch.checkout
-    if len(listeners) > 1 and (session := session_of(connection)):
-        session.forget_scope()
+def _on_checkout(connection: Any, *_: object) -> None:
+    if session := session_of(connection):
+        session.leave_pool()

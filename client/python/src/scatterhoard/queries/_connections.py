@@ -10,7 +10,6 @@ from .._django_observers import Observer, observe
 from .._django_schemas import tenant_of
 from .._queries.core import unsupported
 from .._queries.drivers import ServedCursor
-from .._queries.reports import Expected
 from .._queries.sessions import Session, session_of
 from ._querysets import wants_cache
 from ._site import site
@@ -43,9 +42,6 @@ class QueryObserver(Observer):
         if self.session is None:
             core.reports.bypassed(str(sql), unsupported(self.connection.display_name))
             return None
-        if getattr(wrapper.cursor, "name", None):
-            core.reports.bypassed(str(sql), Expected("iterator() streams its rows"))
-            return None
         self.connection.validate_no_broken_transaction()
         with self.connection.wrap_database_errors:
             return core.reader.read(self.session, wrapper.cursor, sql, params, execute, tenant_of(self.connection))
@@ -61,6 +57,6 @@ def _logged_query(operations: Any, original: Callable[..., Any], cursor: Any, sq
     """The text for `connection.queries`, the logger `django.db.backends`, and the debug toolbar."""
     if isinstance(cursor, ServedCursor):
         if cursor.is_hit:
-            return HIT_PREFIX + (sql if params is None else operations.compose_sql(sql, params))
+            return HIT_PREFIX + operations.compose_sql(sql, params)
         cursor = cursor.original
     return original(cursor, sql, params)

@@ -9,10 +9,14 @@ from typing import Any, TypeVar
 
 from django.db.models.query import RawQuerySet
 
+from .._queries.reader import STREAMED
 from .._queries.reports import Expected
 from ._site import site
 
 T = TypeVar("T")
+
+# Programs can create any number of classes.
+CLASSES_COUNT_MAX = 1024
 
 _is_reading = ContextVar("is_reading", default=False)
 
@@ -40,13 +44,15 @@ def wants_cache() -> bool:
 
 
 def as_cached(queryset: Any) -> Any:
-    copy = queryset._chain() if hasattr(queryset, "_chain") else queryset._clone()
+    copy = queryset._clone()
     if isinstance(copy, RawQuerySet):
         # The query keeps its cursor.
         copy.query = copy.query.chain(using=copy.query.using)
-    elif not copy.query.select_for_update:
+    else:
+        # `_clone` counts as a step of the chain, after which a filter on a related manager would add another join.
+        copy._query = queryset.query.clone()
         # An earlier `create` or `update` on the original has left it set.
-        copy._for_write = False
+        copy._for_write = copy._for_write and copy.query.select_for_update
     if not isinstance(copy, Cached):
         copy.__class__ = _cached_class(copy.__class__)
     return copy
@@ -91,7 +97,7 @@ class CachedQuerySet(Cached):
 
     def iterator(self, *args: Any, **kwargs: Any) -> Any:
         inherited: Any = super()
-        site().reports.bypassed("", Expected("iterator() streams its rows"))
+        site().reports.bypassed("", Expected(STREAMED))
         return inherited.iterator(*args, **kwargs)
 
 
@@ -101,7 +107,7 @@ class CachedRawQuerySet(Cached):
         return as_cached(inherited.using(alias))
 
 
-@functools.cache
+@functools.lru_cache(CLASSES_COUNT_MAX)
 def _cached_class(base: type) -> type:
     return type(base.__name__, (CachedRawQuerySet if issubclass(base, RawQuerySet) else CachedQuerySet, base), {})
 

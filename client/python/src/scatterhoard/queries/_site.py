@@ -58,7 +58,7 @@ def _site(given: object) -> Site:
     application = f"django:{Settings(options).name}"
     alias = given.get("cache", "default")
     if not (urls := given.get("urls") or _urls_of(alias)):
-        return Site(tables, application, Reports(), absence=f"the cache {alias!r} is not a Scatterhoard cluster")
+        return Site(tables, application, Reports(), absence=f"CACHES[{alias!r}] is not a Scatterhoard cluster")
     core = Core(urls, tables, options)
     return Site(tables, application, core.reports, core)
 
@@ -87,10 +87,8 @@ def table_of(model: type[Model]) -> TableName:
 
 
 def _urls_of(alias: str) -> list[str]:
-    """Returns none for another kind of cache, as the settings of tests often have."""
-    if alias not in settings.CACHES:
-        raise LookupError(f"CACHES has no cache {alias!r}")
-    cache: Any = settings.CACHES[alias]
+    """Returns none for a missing cache or another kind, as the settings of tests often have."""
+    cache: Any = settings.CACHES.get(alias, {})
     location = cache.get("LOCATION", "")
     urls = [it.strip() for it in (re.split("[;,]", location) if isinstance(location, str) else location) if it]
     is_ours = cache.get("BACKEND", "").startswith("scatterhoard.")
