@@ -1,6 +1,7 @@
 """A site with cached posts and likes. `examples/django/run` starts it.
 
-No code here invalidates the cache. The triggers of `outbox.toml` do that after each commit, of any program.
+The triggers of `outbox.toml` invalidate the cache after each commit, of any program. That takes a moment, so the site
+also deletes the keys of its own edits.
 """
 
 import os
@@ -12,7 +13,7 @@ import django
 from django.conf import settings
 from django.core.cache import cache
 from django.core.management import execute_from_command_line
-from django.db import connection, models
+from django.db import connection, models, transaction
 from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import redirect, render
 from django.urls import path
@@ -33,7 +34,14 @@ settings.configure(
             "OPTIONS": {"transaction_mode": "IMMEDIATE"},
         }
     },
-    CACHES={"default": {"BACKEND": "scatterhoard.django.ScatterhoardCache", "LOCATION": os.environ["BLOG_NODES"]}},
+    CACHES={
+        "default": {
+            "BACKEND": "scatterhoard.django.ScatterhoardCache",
+            "LOCATION": os.environ["BLOG_NODES"],
+            # Otherwise a transaction could cache a row that is then rolled back, and no trigger would report that.
+            "OPTIONS": {"bypass_after_write": True},
+        }
+    },
 )
 django.setup()
 writes = Writes(os.environ["BLOG_NODES"])
@@ -69,6 +77,16 @@ def like(request: HttpRequest, id: int) -> HttpResponse:
     return redirect(f"/?liked={id}")
 
 
+@require_POST
+@transaction.atomic
+def rename(request: HttpRequest, id: int) -> HttpResponse:
+    if not Post.objects.filter(id=id).update(title=request.POST.get("title", "")):
+        raise Http404
+    # The redirect can be faster than hoard-writer.
+    transaction.on_commit(lambda: cache.delete(f"post-{id}"))
+    return redirect("/")
+
+
 def cache_stats() -> object:
     backend: Any = cache
     return backend.stats()
@@ -83,7 +101,7 @@ def create_database() -> None:
     Post.objects.bulk_create(Post(title=title) for title in ("Tea", "Acorns", "Winter"))
 
 
-urlpatterns = [path("", index), path("posts/<int:id>/like", like)]
+urlpatterns = [path("", index), path("posts/<int:id>/like", like), path("posts/<int:id>/rename", rename)]
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["create"]:

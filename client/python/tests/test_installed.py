@@ -119,6 +119,8 @@ def test_the_django_example_shows_likes_and_changes_by_sql(from_wheel):
             token = re.search(r'value="(\w+)"', page())[1]
             assert "1 like " in page("posts/1/like", f"csrfmiddlewaretoken={token}".encode())
             until(lambda: "1 like " in page())
+            for title in ("Milk", "Rum", "Cocoa"):
+                assert title in page("posts/2/rename", f"csrfmiddlewaretoken={token}&title={title}".encode())
             Sqlite(file).execute(update)
             until(lambda: "Coffee" in page())
         finally:
