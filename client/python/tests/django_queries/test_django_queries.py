@@ -18,6 +18,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
 from django.db import DataError, connection, connections, transaction
 from django.db.backends.postgresql.psycopg_any import DateTimeTZRange, is_psycopg3, sql
+from django.db.backends.signals import connection_created
 from django.db.models import Case, Count, Exists, F, OuterRef, Prefetch, Subquery, Sum, When, signals
 from django.db.models.expressions import RawSQL
 from django.db.models.functions import Coalesce, Now, TruncDay
@@ -216,7 +217,22 @@ def test_writes_never_act_on_cached_rows(database):
     assert products.all().delete()[1]["shop.Product"] == 1
     reused = Tag.objects.all()
     reused.create(name="new")
-    assert twice(lambda: cached(reused).count()) == (2, ["hit"])
+    tags = cached(reused)
+    assert tags.get_or_create(name="new")[1] is False
+    assert twice(tags.count) == (2, ["hit"])
+    assert (len(tags), tags.update(name="a"), {it.name for it in tags}, tags.update.alters_data) == (2, 2, {"a"}, True)
+
+
+def test_the_statements_that_open_a_connection_have_not_asked_for_the_cache():
+    def select_tenant(**_):
+        execute("SET search_path = public")
+
+    connection.close()
+    connection_created.connect(select_tenant)
+    try:
+        assert kinds(explain(names)) == ["miss"]
+    finally:
+        connection_created.disconnect(select_tenant)
 
 
 def test_the_queries_of_signals_are_not_cached(database):

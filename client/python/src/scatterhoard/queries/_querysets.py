@@ -17,6 +17,11 @@ T = TypeVar("T")
 
 # Programs can create any number of classes.
 CLASSES_COUNT_MAX = 1024
+# The statements inside these have not asked for the cache: those of a model or signal while an instance is created, and
+# those of a backend while it opens a connection or selects a tenant.
+FOREIGN_FUNCTIONS = "from_db", "_cursor"
+# These leave `_for_write` set on their queryset, whose reads would then bypass the cache for ever.
+WRITING_METHODS = "create", "get_or_create", "update_or_create", "update", "bulk_create", "bulk_update"
 
 _is_reading = ContextVar("is_reading", default=False)
 
@@ -34,9 +39,8 @@ def reading(read: Callable[..., T], *args: Any, **kwargs: Any) -> T:
 
 
 def wants_cache() -> bool:
-    """The queries that a model or a signal makes while an instance is created have not asked for it."""
     frame: FrameType | None = sys._getframe(1) if _is_reading.get() else None
-    while frame and frame.f_code.co_name != "from_db":
+    while frame and frame.f_code.co_name not in FOREIGN_FUNCTIONS:
         if frame.f_code is reading.__code__:
             return True
         frame = frame.f_back
@@ -100,6 +104,11 @@ class CachedQuerySet(Cached):
         site().reports.bypassed("", Expected(STREAMED))
         return inherited.iterator(*args, **kwargs)
 
+    def aiterator(self, *args: Any, **kwargs: Any) -> Any:
+        inherited: Any = super()
+        site().reports.bypassed("", Expected(STREAMED))
+        return inherited.aiterator(*args, **kwargs)
+
 
 class CachedRawQuerySet(Cached):
     def using(self, alias: str) -> Any:
@@ -109,7 +118,20 @@ class CachedRawQuerySet(Cached):
 
 @functools.lru_cache(CLASSES_COUNT_MAX)
 def _cached_class(base: type) -> type:
-    return type(base.__name__, (CachedRawQuerySet if issubclass(base, RawQuerySet) else CachedQuerySet, base), {})
+    if issubclass(base, RawQuerySet):
+        return type(base.__name__, (CachedRawQuerySet, base), {})
+    return type(base.__name__, (CachedQuerySet, base), {it: _on_copy(getattr(base, it)) for it in WRITING_METHODS})
+
+
+def _on_copy(method: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(method)
+    def write(self: Any, /, *args: Any, **kwargs: Any) -> Any:
+        result = method(as_cached(self), *args, **kwargs)
+        if method.__name__ == "update":
+            self._result_cache = None
+        return result
+
+    return write
 
 
 def _new(base: type) -> Any:
