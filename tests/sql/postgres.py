@@ -22,9 +22,8 @@ class Postgres:
         if self._user:
             shutil.chown(self._folder, self._user)
         self.url = f"postgres://app@localhost:5432/postgres?host={self._folder}"
-        initdb = self._spawn("initdb", "--auth=trust", "--username=app", "--no-sync", "-EUTF8", self._folder)
-        assert initdb.wait() == 0, log.read_text()
-        self._process = initdb
+        self._process = self._create_files()
+        assert self._process.wait() == 0, log.read_text()
         self.start()
 
     def start(self) -> None:
@@ -66,7 +65,32 @@ class Postgres:
         """Returns the output of a client program."""
         return subprocess.check_output([self._programs / program, *arguments], input=input, encoding="utf-8")
 
+    def _create_files(self) -> subprocess.Popen[bytes]:
+        return self._spawn("initdb", "--auth=trust", "--username=app", "--no-sync", "-EUTF8", self._folder)
+
     def _spawn(self, program: str, *arguments: str) -> subprocess.Popen[bytes]:
         with self._log.open("a") as log:
             command = [self._programs / program, *arguments]
             return subprocess.Popen(command, user=self._user, cwd="/", stdout=log, stderr=log)
+
+
+class Replica(Postgres):
+    """A streaming replica. It has the settings of its primary."""
+
+    def __init__(self, primary: Postgres, log: Path) -> None:
+        self._primary = primary
+        super().__init__(log)
+
+    def catch_up(self) -> None:
+        """Afterwards it shows each commit that ended before the call."""
+        ((position,),) = self._primary.execute("SELECT pg_current_wal_flush_lsn()")
+        with self.connect() as connection:
+            until(lambda: connection.execute("SELECT pg_last_wal_replay_lsn() >= %s", [position]).fetchone()[0])
+
+    def _create_files(self) -> subprocess.Popen[bytes]:
+        flags = ["--write-recovery-conf", "--checkpoint=fast", "--no-sync", "--create-slot", "--slot=replica"]
+        backup = self._spawn("pg_basebackup", *flags, "--dbname", self._primary.url, "--pgdata", self._folder)
+        backup.wait()
+        # The primary has its socket among its files.
+        Path(self._folder, ".s.PGSQL.5432.lock").unlink(missing_ok=True)
+        return backup
