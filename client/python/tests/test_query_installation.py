@@ -124,3 +124,10 @@ def test_an_older_release_keeps_a_later_format(database):
     database.execute("CREATE OR REPLACE FUNCTION scatterhoard_queries.format() RETURNS int LANGUAGE sql AS 'SELECT 2'")
     assert problems(queries("a").install(database.connection)) == [None]
     assert database.execute("SELECT scatterhoard_queries.format()") == [(2,)]
+
+
+def test_a_broken_trigger_is_removed_from_a_table_that_cannot_be_cached(database):
+    queries("a", "b").install(database.connection)
+    database.execute("ALTER TABLE a ENABLE ROW LEVEL SECURITY; ALTER SCHEMA scatterhoard_queries RENAME TO former")
+    assert problems(queries("a", "b").install(database.connection)) == ["has row-level security", None]
+    assert [it for it, _ in database.execute(TRIGGERS)] == ["b"]

@@ -314,8 +314,11 @@ DECLARE
   -- Also the first key of advisory locks. Applications mostly use small numbers for theirs.
   id integer := 1e9 + floor(random() * 1e9);
 BEGIN
-  IF scatterhoard_queries.obstacle(target) IS NOT NULL
-    OR (scatterhoard_queries.marks_of((scatterhoard_queries.trigger_of(target)).id)).tokens IS NOT NULL THEN
+  IF (scatterhoard_queries.marks_of((scatterhoard_queries.trigger_of(target)).id)).tokens IS NOT NULL THEN
+    RETURN;
+  ELSIF scatterhoard_queries.obstacle(target) IS NOT NULL THEN
+    -- An earlier trigger may refer to objects that no installation repairs.
+    PERFORM scatterhoard_queries.unwatch(target) FROM pg_trigger WHERE tgrelid = target AND tgname = 'scatterhoard_mark';
     RETURN;
   END IF;
   PERFORM scatterhoard_queries.exclude_vacuum(target);
