@@ -89,6 +89,9 @@ def test_both_forms_work_in_a_migration_and_autogenerate_ignores_the_objects(dat
         assert problems(queries("c").install(operations.get_bind())) == [None]
         operations.execute("DROP TABLE c")
     assert problems(queries("a").status(engine)) == [None]
+    offline = MigrationContext.configure(dialect_name="postgresql", opts={"as_sql": True})
+    with pytest.raises(TypeError, match="offline mode, use"):
+        queries("a").install(Operations(offline).get_bind())
     with engine.connect() as connection:
         options = {"include_schemas": True, "include_object": include_object}
         assert compare_metadata(MigrationContext.configure(connection, opts=options), metadata) == []

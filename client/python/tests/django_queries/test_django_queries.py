@@ -426,11 +426,12 @@ def test_the_command_shows_prints_and_removes(database):
     tables = ["Shops", "shop_book", "shop_product", "shop_product_tags", "shop_tag"]
     assert manage("cached_queries") == "".join(f"{it}: watched\n" for it in tables)
     manage("cached_queries", "uninstall")
+    manage("flush", "--no-input")
     assert database.execute("SELECT to_regnamespace('scatterhoard_queries')") == [(None,)]
     with pytest.raises(CommandError, match="cached_queries install"):
         manage("cached_queries", "status")
     execute(manage("cached_queries", "sql"))
-    assert twice(names) == (["tea"], ["hit"])
+    assert twice(names) == ([], ["hit"])
     with override_settings(SCATTERHOARD_QUERIES={"models": ["shop.Tag"], **OPTIONS}):
         assert manage("cached_queries", "install") == "shop_tag: watched\n"
     assert database.execute("SELECT count(*) FROM pg_trigger WHERE tgname = 'scatterhoard_mark'") == [(1,)]

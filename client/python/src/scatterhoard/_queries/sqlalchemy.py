@@ -78,6 +78,8 @@ class Adapter:
 
 @contextlib.contextmanager
 def driver_connection(bind: Engine | Connection) -> Iterator[Any]:
+    if not isinstance(bind, Engine | Connection):
+        raise TypeError("this is no connection; in Alembic's offline mode, use op.execute(queries.install_sql())")
     with bind.connect() if isinstance(bind, Engine) else contextlib.nullcontext(bind) as connection:
         yield connection.connection.dbapi_connection
 

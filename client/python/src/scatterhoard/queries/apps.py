@@ -32,9 +32,10 @@ class QueriesConfig(AppConfig):
         setting_changed.connect(_on_setting_changed)
 
 
-def _after_migrate(using: str, verbosity: int = 1, stdout: Any = None, **_: object) -> None:
+def _after_migrate(using: str, verbosity: int = 1, stdout: Any = None, **more: object) -> None:
     """A failure must not stop a deployment: the queries then read the database."""
-    if not hasattr(settings, SETTING):
+    # `flush` sends the signal without a plan, after each `TransactionTestCase`. It changes no trigger.
+    if "plan" not in more or not hasattr(settings, SETTING):
         return
     with installer(using) as target:
         try:
