@@ -2,7 +2,8 @@
 
 The application must get no error that it does not get on a twin without our objects, apart from the exceptions in the
 manual. After each round of acts, the administrator follows the repairs that the product names. Then no problem may be
-left, all cached values must become right, and each like must count once. The same must hold after further writes.
+left, all cached values must become right, queries must hit, and each like must count once. The same must hold after
+further writes. A cached query must be right at all times.
 
 A seed selects the acts, but not their timing.
 """
@@ -22,6 +23,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from application import AGE, Application
+from cached_queries import CachedQueries
 from model import REAL, Site, Steps, Subject, acts_of
 from postgres import Postgres
 from postgres_site import PostgresSite
@@ -121,7 +123,7 @@ def main() -> None:
         subjects = [kind(site, application, node, folder) for kind in (Outbox, Worker)]
         for subject in subjects:
             stack.callback(subject.program.kill)
-        administrator = Administrator(site, application, subjects)
+        administrator = Administrator(site, application, [*subjects, CachedQueries(site, application)])
         for _ in range(AGE):
             application.run_pass()
         administrator.settle()
@@ -135,6 +137,7 @@ def main() -> None:
         counts = application.counts
         print(", ".join(f"{count} {name}" for name, count in counts.items()))
         assert counts["likes"] and counts["right values in the cache"], "not tested: nothing was liked or cached"
+        assert counts["hits of queries"], "not tested: no query has hit"
 
 
 if __name__ == "__main__":

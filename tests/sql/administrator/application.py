@@ -1,6 +1,7 @@
 """An application that sends each statement to both databases, and caches the rows of the real one.
 
-Values never expire, and each pass changes other rows, so no later write repairs a missed invalidation.
+Values never expire, and each pass changes other rows, so no later write repairs a missed invalidation. Cached queries
+are compared with the database at each call.
 """
 
 import contextlib
@@ -9,6 +10,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from typing import Any
 
 import scatterhoard
@@ -20,6 +22,8 @@ AGE = 8
 BLOCK = 5
 UPDATED, DELETED, IN_TRANSACTION, LIKED = range(1, BLOCK)
 PAUSE_SECONDS = 0.02
+# Queries of the other tables are never cached, because those have children or partitions.
+QUERIED_TABLES_COUNT = 2
 
 
 class Application:
@@ -36,6 +40,15 @@ class Application:
         self._connections: dict[str, Any] = {}
         self._first = self._position = 100
         self._reported_count = 0
+        self._url = url
+        self._watch_tables()
+        stack.callback(lambda: self.queries.close())
+
+    def follow_names(self) -> None:
+        """Until then, the queries of a renamed table are not cached."""
+        if self._watched != [it.name for it in self._site.tables]:
+            self.queries.close()
+            self._watch_tables()
 
     def begin_round(self) -> None:
         self._first = self._position
@@ -72,6 +85,7 @@ class Application:
         old = self._position
         new = old + AGE * BLOCK
         transaction = []
+        self._query_all(is_atomic=old % 2 == 0)
         for table in self._site.tables:
             self._cache(table, [*range(old, old + BLOCK), new])
             name, key = table.name, table.key
@@ -83,8 +97,27 @@ class Application:
         random.Random(old).shuffle(transaction)
         self._send("BEGIN", *transaction)
         self._send("COMMIT")
+        self._query_all(is_atomic=old % 3 == 0)
         self._like(old + LIKED)
         self._position += BLOCK
+
+    def query(self, table: Table, *, is_atomic: bool = False) -> str:
+        """Returns `hit`, `miss`, or the reason of a bypass.
+
+        `changed` ends the trust in earlier checks, as `max_staleness` would. So the result must be the current one."""
+        sql = f"SELECT count(*), count(note), max(note), max({table.key})::bigint FROM {table.name}"
+        before, cached = self._execute(REAL, sql).fetchall(), []
+        if table.name in self._watched:
+            self.queries.changed(table.name)
+        if is_atomic:
+            self._execute(REAL, "BEGIN; SELECT 1")
+        pool = SimpleNamespace(getconn=lambda: self._connections[REAL], putconn=lambda _: None)
+        (only,) = self.queries.explain(lambda: cached.extend(self.queries.fetch(pool, sql))).outcomes
+        # An act may have changed the table meanwhile.
+        assert cached == before or self._execute(REAL, sql).fetchall() != before, f"{only}: {cached} for {before}"
+        self.counts["cached queries"] += 1
+        self.counts["hits of queries"] += only.kind == "hit"
+        return only.reason or only.kind
 
     def rows(self, table: Table) -> dict[int, dict[str, Any]]:
         """Returns the rows of this round."""
@@ -100,6 +133,17 @@ class Application:
                     return f"{table.cache}:{id} stays {value}, but its row is {rows.get(id)}"
             self.counts["right values in the cache"] += len(values)
         return ""
+
+    def _watch_tables(self) -> None:
+        self._watched = [it.name for it in self._site.tables]
+        options = {"max_staleness": PATIENCE, "timeout": PATIENCE, "lease": PATIENCE}
+        self.queries = scatterhoard.Queries(self._url, tables=self._watched, **options)
+
+    def _query_all(self, *, is_atomic: bool) -> None:
+        """The twin gets the same errors from the other statements of a pass."""
+        for table in self._site.tables[:QUERIED_TABLES_COUNT]:
+            with self._recording(REAL):
+                self.query(table, is_atomic=is_atomic)
 
     def _cache(self, table: Table, ids: list[int]) -> None:
         def load(missing: list[int]) -> dict[int, str]:

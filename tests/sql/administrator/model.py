@@ -22,6 +22,7 @@ class Cause(enum.Enum):
     """The kinds of errors for which the manual has exceptions."""
 
     APPEND = "a trigger lacks a right, or does not find its table"
+    MARK = "a function of the cached queries fails"
     DEADLOCK = "a deadlock"
     OTHER = "another error"
 
@@ -66,7 +67,7 @@ class Site(Protocol):
 
 
 class Subject(Protocol):
-    """Objects under test, with their program. Its methods `act_…` are acts."""
+    """Objects under test. Its methods `act_…` are acts."""
 
     def excuses(self, error: Error) -> bool:
         """Returns true if the manual allows this error of the application in the current state."""

@@ -17,7 +17,7 @@ from servers import PATIENCE, ROOT, until
 RECORDING = ROOT / "tests/recorded/0.1.4/outbox"
 # Queries for names. The objects of the system have lower OIDs.
 TABLES = "SELECT oid::regclass::text FROM pg_class WHERE oid >= 16384 AND relkind IN ('r', 'p')"
-APPLICATION_TABLES = f"{TABLES} AND relname !~ '^scatterhoard'"
+APPLICATION_TABLES = f"{TABLES} AND relname !~ '^scatterhoard' AND relnamespace::regnamespace::text !~ '^scatterhoard'"
 OUTBOX_TABLES = f"{TABLES} AND relname ~ '^scatterhoard_(outbox|templates)_cache$'"
 WORKER_TABLES = f"{TABLES} AND relname ~ '^scatterhoard_(batches|replays|migrations)$'"
 FUNCTIONS = "SELECT oid::regprocedure::text FROM pg_proc WHERE oid >= 16384"
@@ -37,6 +37,9 @@ class PostgresSite:
         self._numbers = itertools.count()
         self.events: set[Event] = set()
         self.has_public_grants = True
+        """Those of the outbox."""
+        self.has_public_skips = True
+        """All roles may use the sequence `skips` of the cached queries."""
         for role in ("anna", "bert", "web", "relay", "worker"):
             server.execute(f"CREATE USER {role}")
         server.execute('ALTER ROLE ALL SET search_path = public, main, "Shop"')
@@ -55,6 +58,8 @@ class PostgresSite:
         cause = Cause.OTHER
         if error.sqlstate == "40P01":
             cause = Cause.DEADLOCK
+        elif "scatterhoard_queries" in (error.diag.context or ""):
+            cause = Cause.MARK
         elif error.sqlstate in ("42501", "42P01", "3F000") and "scatterhoard" in (error.diag.context or ""):
             cause = Cause.APPEND
         return Error(cause, f"{error.sqlstate}: {error.diag.message_primary}")
@@ -114,9 +119,9 @@ class PostgresSite:
         yield from self._revoke("ALL TABLES IN SCHEMA", "anna, bert")
 
     def act_revoke_from_public(self, _: Table) -> Steps:
-        self.has_public_grants = False
+        self.has_public_grants = self.has_public_skips = False
         for kind in ("TABLES", "SEQUENCES", "FUNCTIONS"):
-            self.run(f"REVOKE ALL ON ALL {kind} IN SCHEMA {self.schema} FROM PUBLIC")
+            self.run(f"REVOKE ALL ON ALL {kind} IN SCHEMA @ FROM PUBLIC", self._schemas())
         yield None
 
     def act_revoke_schema(self, _: Table) -> Steps:
@@ -202,11 +207,11 @@ class PostgresSite:
     # Drops
 
     def act_truncate(self, table: Table) -> Steps:
-        # In the form of 0.1.4, it fails as the writes of the application do.
+        # It fails whenever the writes of the application do.
         try:
             self.run(f"TRUNCATE {table.name}")
         except psycopg.Error as error:
-            assert self.classify(error).cause is Cause.APPEND, error
+            assert self.classify(error).cause in (Cause.APPEND, Cause.MARK), error
         yield None
 
     def act_rebuild_table(self, _: Table) -> Steps:
@@ -244,7 +249,7 @@ class PostgresSite:
         yield from self._restore(self._dump, self.superuser)
 
     def act_restore_without_owners_and_grants(self, _: Table) -> Steps:
-        self.has_public_grants = False
+        self.has_public_grants = self.has_public_skips = False
         yield from self._restore(lambda it: self._dump(it, "--no-owner", "--no-acl"), self._next_owner())
 
     def act_restore_older_dump(self, _: Table) -> Steps:
@@ -264,10 +269,14 @@ class PostgresSite:
         self.run(f'GRANT ALL ON SCHEMA {self.schema}, "Shop" TO {roles}; GRANT ALL ON @ TO {roles}', tables)
 
     def _revoke(self, objects: str, roles: str) -> Steps:
-        self.run(f"REVOKE ALL ON {objects} {self.schema} FROM {roles}")
+        self.run(f"REVOKE ALL ON {objects} @ FROM {roles}", self._schemas())
         yield Cause.APPEND
         self._grant_to_application()
         yield None
+
+    def _schemas(self) -> str:
+        """Returns a query for the application's schema, and those of the cached queries."""
+        return f"SELECT nspname FROM pg_namespace WHERE nspname = '{self.schema}' OR nspname ~ '^scatterhoard'"
 
     def _rename_schema(self) -> Steps:
         """Both names are in the search path."""
