@@ -13,10 +13,11 @@ OPTIONS = {"max_staleness": STALENESS, "timeout": 90, "lease": 180}
 
 
 class Clock:
-    """Replaces the clock of trust."""
+    """Replaces the clock of trust. No result expires by the real one."""
 
     def __init__(self, monkeypatch):
         self.now = memo.boottime()
+        monkeypatch.setattr(reader, "TTL_SECONDS_MIN", STALENESS)
         for module in (commits, memo, reader, sessions):
             monkeypatch.setattr(module, "boottime", self._read)
 

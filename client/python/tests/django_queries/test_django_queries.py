@@ -81,8 +81,6 @@ def tea(database, node, name, clock):
         product = Product.objects.create(shop=Shop.objects.create(name="corner"), name="tea")
         product.tags.create(name="green")
         yield product
-        if core := site().core:
-            core.store.close()
 
 
 def names(queryset=Product.objects):

@@ -51,4 +51,7 @@ def _after_migrate(using: str, verbosity: int = 1, stdout: Any = None, **more: o
 
 def _on_setting_changed(setting: str, **_: object) -> None:
     if setting in (SETTING, "CACHES", "INSTALLED_APPS"):
+        # During an outage, it would retry for ever.
+        if site.cache_info().currsize and (core := site().core):
+            core.store.close()
         site.cache_clear()
