@@ -66,7 +66,7 @@ class Worker:
         self._client = module.Client(settings.driver, settings.databases, settings.urls, options)
         self._row, self._busy_row = (Row(self._history, settings.name, it) for it in settings.ids)
         self._rng = random.Random(settings.seed)
-        # Each selects all rows, but has its own key.
+        # Each selects all rows, but has its own key. All are negative, so the statements share their analysis.
         self._unused_id_mins = itertools.count(-settings.ids[0] * 10**6, -1)
 
     def run_in_background(self) -> None:
@@ -155,7 +155,7 @@ class Worker:
                         raise Rollback
             time.sleep(rng.choice([0, 0.05]))
 
-    def _read(self, tables: Tables, id_min: int = 0, *, is_replica: bool = False, began: float | None = None) -> str:
+    def _read(self, tables: Tables, id_min: int = -1, *, is_replica: bool = False, began: float | None = None) -> str:
         def select() -> None:
             rows.extend(map(list, self._client.select(tables, id_min, is_replica=is_replica)))
 
