@@ -54,7 +54,8 @@ def as_cached(queryset: Any) -> Any:
         copy.query = copy.query.chain(using=copy.query.using)
     else:
         # `_clone` counts as a step of the chain, after which a filter on a related manager would add another join.
-        copy._query = queryset.query.clone()
+        copy.query.used_aliases = set(queryset.query.used_aliases)
+        copy.query.filter_is_sticky = queryset.query.filter_is_sticky
         # An earlier `create` or `update` on the original has left it set.
         copy._for_write = copy._for_write and copy.query.select_for_update
     if not isinstance(copy, Cached):
