@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pdoc  # type: ignore[import-not-found]
 
-SUBMODULES = [f"scatterhoard.{name}" for name in ("alembic", "django", "ids", "writes")]
+SUBMODULES = [f"scatterhoard.{name}" for name in ("alembic", "django", "ids", "queries", "writes")]
 # A public class or function, or `import NAME as NAME`.
 EXPORT = re.compile(r"^(?:class|def|from \S+ import \w+ as) ([A-Za-z]\w*)", re.MULTILINE)
 

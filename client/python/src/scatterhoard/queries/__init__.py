@@ -7,7 +7,7 @@
     products = cached(Product.objects.filter(shop=7).prefetch_related("tags"))
 
 The setting also takes the `scatterhoard.QueryOptions`, and either `cache`, the alias in `CACHES` whose addresses it
-uses, or `urls`.
+uses, or `urls`. A hit needs an open connection to the database, so set `CONN_MAX_AGE`, or use a pool.
 """
 
 from collections.abc import Callable
