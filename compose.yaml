@@ -9,6 +9,8 @@ x-image: &image
   image: hoard:0.1.5
   # It is built here. An image of this name in a registry is not ours.
   pull_policy: never
+  # The image declares a volume here, which only `redis-server` uses. Without this, each `down` would leave an anonymous one.
+  tmpfs: [/data]
 
 x-node: &node
   <<: *image
