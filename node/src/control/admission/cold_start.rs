@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use scatterhoard_replication::copy::SavedPromises;
 use scatterhoard_ring::{
     ChangeError, ClusterId, ClusterMap, ColdStart, Company, Feature, Generation, GroupId,
     MapChange, Member, NodeId, Reason, StartAction, start,
@@ -88,6 +89,8 @@ struct Restart<'a> {
     former: BTreeSet<NodeId>,
     /// The members in the state file, which may be newer than the folder.
     remembered: BTreeSet<SocketAddr>,
+    /// The promises that the folder had before this process asked to join.
+    earlier_promises: SavedPromises,
     /// The generation of the controller in the first round in which no member answered.
     stopped_generation: Option<Generation>,
 }
@@ -99,7 +102,9 @@ impl<'a> Restart<'a> {
         let remembered = state_file::load(core).await.filter(|it| it.cluster == saved.cluster);
         let mut remembered = remembered.map(|it| it.members).unwrap_or_default();
         remembered.extend(core.shared.config.rejoins.iter().flat_map(|it| &it.1));
-        let this = Self { core, storage, former, remembered, stopped_generation: None };
+        let earlier_promises = storage.folder.update_promises(|it| it.clone());
+        let this =
+            Self { core, storage, former, remembered, earlier_promises, stopped_generation: None };
         let owner = saved.members.values().find(|it| this.former.contains(&it.node));
         if this.is_alone_in(saved) {
             copies::preload(&core.partitions, saved);
@@ -245,6 +250,7 @@ impl<'a> Restart<'a> {
             let addr = members[core.shared.rng.next_u64() as usize % members.len()];
             let Some(refusal) = membership::join(core, map.cluster, addr).await? else {
                 self.report_older_folder(&map);
+                self.forget_promises_to_forks();
                 return Ok(Round::Member);
             };
             reason = refusal;
@@ -286,6 +292,22 @@ impl<'a> Restart<'a> {
             "persistence was turned off, and no member admits it; if all have stopped, delete {}",
             self.path()
         )))
+    }
+
+    /// A ballot begins only when the previous generation can never commit again. So if that has admitted this process since, the
+    /// candidates are of another history. This one would forget their nodes, and no operator could then end the wait for them.
+    fn forget_promises_to_forks(&self) {
+        let is_disproven = self.core.shared.cluster_map.newest().is_some_and(|map| {
+            map.members.contains_key(&self.core.shared.node)
+                && map.epoch.generation < self.earlier_promises.generation
+                // Without it, nothing would distinguish two generations with the same number.
+                && map.versions.allows(Feature::Ancestry)
+        });
+        self.storage.folder.update_promises(|it| {
+            if is_disproven && *it == self.earlier_promises {
+                *it = SavedPromises::default();
+            }
+        });
     }
 
     fn report_older_folder(&self, before: &ClusterMap) {

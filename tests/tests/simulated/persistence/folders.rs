@@ -13,7 +13,7 @@ fn patient(mode: super::PersistenceMode) -> Scenario {
     Scenario::with(builder(3, mode).replace_after(600 * SECOND).build(seed()), mode)
 }
 
-fn saved_generation(cluster: &Cluster, node: usize) -> u32 {
+pub(super) fn saved_generation(cluster: &Cluster, node: usize) -> u32 {
     let map = cluster.disk(node).inspect().ok().and_then(|it| it.map);
     map.expect("the folder has a map").epoch.generation.number()
 }

@@ -7,6 +7,7 @@ use scatterhoard_ring::PersistenceMode::Always;
 use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
 use scatterhoard_sim::{Cluster, DiskFault, ProcessState, SimDisk, Traffic};
 
+use super::folders::saved_generation;
 use super::{ALL, MODES, SECOND, builder, sample, seed};
 
 const PAIR: [usize; 2] = [2, 3];
@@ -144,6 +145,31 @@ fn a_pair_waits_for_a_survivor_that_only_calls_it_and_then_joins() {
     assert!(cluster.unready_reasons(2).contains("n1 has given this node up"), "{Invariant}");
     cluster.heal();
     assert_has(&mut cluster, 2, "survivor");
+}
+
+#[test]
+fn a_promise_to_another_history_does_not_block_the_next_start() {
+    let mut cluster = builder(5, Always).partitions(1).build(seed());
+    cluster.end_invariants();
+    set(&mut cluster, 1, "first");
+    cluster.split(&ALL, &[4, 5]);
+    give_up(&mut cluster, 4, &ALL);
+    let winner = (0..20_000).find_map(|_| {
+        cluster.wait(SECOND / 1000);
+        [4, 5].into_iter().find(|&node| saved_generation(&cluster, node) == 2)
+    });
+    let supporter = 9 - winner.expect("the minority recovers the controller");
+    cluster.end_processes(&[4, 5], PowerCut);
+    assert_eq!(saved_generation(&cluster, supporter), 1, "it has only its promise");
+
+    cluster.heal();
+    cluster.restart(supporter);
+    cluster.wait_until("the winner is gone", |it| it.members_known_to(1) == 4 && it.is_stable());
+    set(&mut cluster, supporter, "of-the-majority");
+    let members = [1, 2, 3, supporter];
+    cluster.end_processes(&members, PowerCut);
+    start(&mut cluster, &members);
+    assert_has(&mut cluster, supporter, "of-the-majority");
 }
 
 #[test]
