@@ -46,7 +46,7 @@ impl ClusterLoad<'_> {
         // As after the restart of one node, no limit applies.
         let has_place = former == Some(&FormerPlace::OfMember) && !memory.expands;
         let is_usual = excess_bytes <= memory.limit_bytes / USUAL_EXCESS_PARTS;
-        if has_place && is_usual {
+        if has_place && (is_usual || self.awaits_learners(group)) {
             return Some(Fit::Former);
         }
         if free.is_some() || self.report(group).is_none() {
@@ -60,6 +60,13 @@ impl ClusterLoad<'_> {
             (false, true, false) => Some(Fit::LastResort { excess_bytes }),
             (false, false, _) => None,
         }
+    }
+
+    /// Returns true if the survivor of a recovery cannot save its first file. It reports no size until other nodes have the data.
+    fn awaits_learners(&self, group: GroupId) -> bool {
+        let survivor = self.cluster_map.recovering_replica(group);
+        self.report(group).is_none()
+            && survivor.is_some_and(|it| self.observed.failed_disks.contains(&it.node))
     }
 
     /// The bytes above the limit of a member, with a replica of the group and after all evictions.

@@ -7,6 +7,7 @@ use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
 use scatterhoard_sim::DiskFault::{NewPartitionFiles, Stalled};
 use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
 use scatterhoard_sim::{Cluster, Port, ProcessState, SimDisk};
+use scatterhoard_store::Policy;
 
 use super::{ALL, MODES, SECOND, Scenario, builder, fill, sample, seed, send};
 
@@ -129,6 +130,18 @@ fn a_survivor_that_cannot_write_its_first_file_hands_its_data_on() {
         it.cluster.disk(node).repair();
         it.verify_after_power_cut();
     }
+}
+
+#[test]
+fn a_survivor_without_a_first_file_hands_its_data_to_nodes_with_a_memory_limit() {
+    let builder = builder(3, EverySecond).maxmemory(64 << 20, Policy::NoEviction);
+    let mut it = Scenario::with(builder.build(seed()), EverySecond);
+    it.cluster.disk(3).fail(NewPartitionFiles);
+    it.end(&[1, 2], PowerCut);
+    it.start(&[1, 2]);
+    it.appenders.verify(&mut it.cluster);
+    it.cluster.disk(3).repair();
+    it.verify();
 }
 
 #[test]
