@@ -78,7 +78,7 @@ pub fn member_change(
             let node = overdue.iter().copied().find(|&it| is_dispensable(map, reports, it))?;
             let may_return =
                 map.versions.allows(Feature::RecoveryRecords) && !ended.contains(&node);
-            reaches_half(map, disconnected).then_some(match may_return {
+            reaches_half(map, disconnected, ended).then_some(match may_return {
                 true => MapChange::RemoveSilentMember { node },
                 false => MapChange::RemoveMember { node },
             })
@@ -100,10 +100,15 @@ pub fn member_change(
 /// A crash loop at changing addresses leaves any number of dead members, which must not outnumber the living. None but the
 /// first has a replica, because that one never [learns](crate::known_to_all) of the others. So a member without a connection
 /// and without replicas does not count, if this generation of the controller has admitted it. An earlier one does: a recovery
-/// leaves all replicas on one node, which may be behind a firewall.
-fn reaches_half(map: &ClusterMap, disconnected: &BTreeSet<NodeId>) -> bool {
+/// leaves all replicas on one node, which may be behind a firewall. A process that is known to have ended never counts.
+fn reaches_half(
+    map: &ClusterMap,
+    disconnected: &BTreeSet<NodeId>,
+    ended: &BTreeSet<NodeId>,
+) -> bool {
+    let members = map.members.values().filter(|it| !ended.contains(&it.node));
     let (missing, reached): (Vec<_>, Vec<_>) =
-        map.members.values().partition(|it| disconnected.contains(&it.node));
+        members.partition(|it| disconnected.contains(&it.node));
     let counted = missing.iter().filter(|it| {
         it.admitted.generation < map.epoch.generation || map.replicas_on(it.node).next().is_some()
     });

@@ -9,7 +9,7 @@ use scatterhoard_ring::{Feature, MemberState};
 use scatterhoard_store::UnixMillis;
 
 use crate::control::admission::AdmissionState;
-use crate::control::controller::ControllerState;
+use crate::control::controller::{ControllerState, removal_warning};
 use crate::control::discovery::DiscoveryState;
 use crate::control::discovery::state_file::StateDir;
 use crate::control::map::MapState;
@@ -59,7 +59,7 @@ impl ControlContext {
         }
     }
 
-    /// The files that this node has set aside, and its settings that are not in force.
+    /// The files that this node has set aside, its settings that are not in force, and the removals that it withholds.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let sets = self.shared.storage.iter().flat_map(|it| it.folder.sets_aside());
         let sets = sets.map(|path| {
@@ -71,6 +71,7 @@ impl ControlContext {
         });
         sets.chain(setting_warnings::explicit(self))
             .chain(self.admission.advertised.warning())
+            .chain(removal_warning(self))
             .collect()
     }
 

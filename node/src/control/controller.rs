@@ -32,6 +32,8 @@ use crate::control::map::forks;
 use crate::control::messages::ReportRequest;
 use crate::control::observation::health;
 use crate::control::observation::links;
+use crate::control::recovery::collect::Collection;
+use crate::control::recovery::explain::ended_command;
 use crate::partition::capacity;
 use crate::peer::request::{Request as _, member_target};
 
@@ -41,6 +43,9 @@ const PLAN_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between the reports of a leader.
 const REPORT_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Interval between the requests for the decisions of operators, while removals wait for one.
+const DECISIONS_INTERVAL: Duration = Duration::from_secs(3);
+
 /// Maximum number of changes in one round. Further changes wait for the next round.
 const CHANGES_COUNT_MAX: usize = 16;
 
@@ -49,6 +54,8 @@ pub(crate) struct ControllerState {
     /// One permit. The planner would undo the intermediate placement of a replacement.
     placement_turn: Semaphore,
     former_places: Mutex<FormerPlaces>,
+    /// The overdue members that this leader keeps only because it reaches fewer than half of the members.
+    unremoved: Mutex<BTreeSet<NodeId>>,
     /// State of local replicas whose Raft core has failed.
     pub(crate) failed_replicas: failed_replicas::FailedReplicas,
     pub(crate) reshapes: reshape::Reshapes,
@@ -60,6 +67,7 @@ impl Default for ControllerState {
         Self {
             placement_turn: Semaphore::new(1),
             former_places: Mutex::default(),
+            unremoved: Mutex::default(),
             failed_replicas: failed_replicas::FailedReplicas::default(),
             reshapes: reshape::Reshapes::default(),
             upgrade_timer: upgrade::UpgradeTimer::default(),
@@ -87,9 +95,11 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         }
         if !controller_client::is_leader(&core) {
             faults = Faults::default();
+            core.controller.unremoved.lock().clear();
             continue;
         }
         run_planning_round(&core, &mut contacts, &mut faults).await;
+        collect_decisions(&core, &mut faults);
     }
 }
 
@@ -247,9 +257,41 @@ fn removal(
     reports: &LeaderReports,
     overdue: &BTreeSet<NodeId>,
 ) -> Option<MapChange> {
-    let disconnected = &disconnected(core, &map.members.keys().copied().collect());
     let ended = &core.recovery.ended(map);
-    member_change(map, reports, MemberEvent::Silence { overdue, disconnected, ended })
+    let change_with = |disconnected: &BTreeSet<NodeId>| {
+        member_change(map, reports, MemberEvent::Silence { overdue, disconnected, ended })
+    };
+    let change = change_with(&disconnected(core, &map.members.keys().copied().collect()));
+    let is_withheld = change.is_none() && change_with(&BTreeSet::new()).is_some();
+    *core.controller.unremoved.lock() = if is_withheld { overdue.clone() } else { BTreeSet::new() };
+    change
+}
+
+/// If another process has the folder of a member, its `--ended` spreads only with the answers for a recovery.
+fn collect_decisions(core: &Arc<ControlContext>, faults: &mut Faults) {
+    let is_due = faults.collected_at.is_none_or(|at| at.elapsed() >= DECISIONS_INTERVAL);
+    if is_due && core.shared.is_persistent() && !core.controller.unremoved.lock().is_empty() {
+        faults.collected_at = Some(Instant::now());
+        let context = Arc::clone(core);
+        core.shared.spawn(async move {
+            let _retried = Collection::collect(&context).await;
+        });
+    }
+}
+
+/// The way out, if this leader reaches too few members to remove the absent ones.
+pub(crate) fn removal_warning(core: &ControlContext) -> Option<String> {
+    let map = core.shared.cluster_map.newest()?;
+    let unremoved = core.controller.unremoved.lock().clone();
+    let names = unremoved.iter().filter_map(|it| Some(map.members.get(it)?.name.clone()));
+    let names = BTreeSet::from_iter(names);
+    (!names.is_empty()).then(|| {
+        format!(
+            "the controller removes no absent member, because it reaches fewer than half of the members. Start them, or add \
+             nodes. If they are gone for ever, and not only unreachable from here: {}",
+            ended_command(names.into_iter())
+        )
+    })
 }
 
 /// The faults that this node has seen in its present leadership.
@@ -262,6 +304,8 @@ struct Faults {
     unable_since: BTreeMap<NodeId, Instant>,
     /// The time since when each member has reached no other one.
     mute_since: BTreeMap<NodeId, Instant>,
+    /// The time of the last [request for decisions](collect_decisions).
+    collected_at: Option<Instant>,
 }
 
 /// Passes the contacts of this node and its time on to [`Silence`].

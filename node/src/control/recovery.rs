@@ -10,7 +10,7 @@ pub(crate) mod ballot;
 pub(crate) mod collect;
 pub(crate) mod controller;
 pub(crate) mod ended;
-mod explain;
+pub(crate) mod explain;
 pub(crate) mod join_note;
 pub(crate) mod new_address;
 mod relocation;

@@ -60,12 +60,12 @@ pub(super) fn replace_unreachable(load: &ClusterLoad<'_>) -> Option<MapChange> {
         let mut rest = placement.clone();
         rest.replicas.retain(|it| !is_lost(it.node));
         let nodes = restored_nodes(load, group, &rest);
-        let helps = match group {
-            GroupId::Controller => nodes.len() >= 3,
-            GroupId::Partition(_) => nodes.len() > rest.replicas.len(),
-        };
         // The target of a move has died, and the old voters still serve. It cannot be removed while it is the whole placement.
         let is_abandoned = placement.nodes().all(|node| load.observed.overdue.contains(&node));
+        let helps = match group {
+            GroupId::Controller if !is_abandoned => nodes.len() >= 3,
+            GroupId::Controller | GroupId::Partition(_) => nodes.len() > rest.replicas.len(),
+        };
         (helps && (is_abandoned || !rest.replicas.is_empty()))
             .then(|| load.set_placement(group, nodes))
     })

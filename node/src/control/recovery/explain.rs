@@ -12,7 +12,7 @@ use crate::control::discovery::own_address::listed;
 const CONTINUE: &str = "`CONFIG SET lost-majority continue` (--lost-majority)";
 
 /// The command that gives up these nodes, for a shell.
-pub(super) fn ended_command(names: impl Iterator<Item = String>) -> String {
+pub(crate) fn ended_command(names: impl Iterator<Item = String>) -> String {
     let is_plain = |it: char| it.is_ascii_alphanumeric() || "-_.:".contains(it);
     let flags = names.map(|name| match name.chars().all(is_plain) && !name.starts_with('-') {
         true => format!(" --ended {name}"),
