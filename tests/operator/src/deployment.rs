@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::promises::Promises;
+use crate::promises::{Promises, WITH_SILENT_MEMBERS};
 use crate::{Address, Identity, JoinList, Launch, Names, Peer, Setup, Volume};
 
 /// The name of the first deployment.
@@ -56,6 +56,9 @@ pub(crate) struct Deployment {
     pub(crate) is_upgraded: bool,
     /// True for copies that were not made as the manual says. They need not work, but must not harm the originals.
     pub(crate) is_careless: bool,
+    /// The disk of its only node has had a fault in this episode. A single node that cannot save its map repeats its generation at
+    /// the next start, with another cluster id.
+    pub(crate) may_repeat_generation: bool,
     pub(crate) complete_since: Option<Duration>,
     /// Keys that this volume had when other ones were set back. It must keep them, unless the cluster has them.
     pub(crate) newer_keys: Option<(Volume, BTreeSet<String>)>,
@@ -72,6 +75,7 @@ impl Deployment {
             promises: Promises::new(setup),
             is_upgraded: false,
             is_careless: false,
+            may_repeat_generation: false,
             complete_since: None,
             newer_keys: None,
         }
@@ -146,6 +150,15 @@ impl Deployment {
             && machines().flat_map(|it| &it.join).any(is_silent)
         {
             return Some("a single node has a silent address in --join");
+        }
+        let needs_old_addresses = |(&node, it): (&usize, &Machine)| {
+            self.promises.has_moved(node) && !self.reaches_other(node, &it.join)
+        };
+        if self.setup.version < WITH_SILENT_MEMBERS
+            && machines().any(|it| it.is_new)
+            && self.machines.iter().any(needs_old_addresses)
+        {
+            return Some("a new node may have taken the place of a moved one");
         }
         self.promises.deliberate_wait(&self.nodes())
     }

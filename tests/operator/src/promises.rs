@@ -14,6 +14,8 @@ const LOSS_MAX: Duration = Duration::from_secs(2);
 
 /// The first cluster version in which copies of stopped nodes get another cluster id.
 pub(crate) const WITH_RELOCATION: u16 = 4;
+/// The first one whose map remembers the members that it has removed for their silence.
+pub(crate) const WITH_SILENT_MEMBERS: u16 = 4;
 /// The first one that records the ancestry of generations.
 pub(crate) const WITH_ANCESTRY: u16 = 5;
 /// The first one that deletes needless sets, probes disks, and uses `--join` to tell moves from copies.
@@ -168,6 +170,10 @@ impl Promises {
 
     pub(crate) fn is_given_up(&self, node: usize) -> bool {
         self.episode.as_ref().is_some_and(|it| it.given_up.contains(&node))
+    }
+
+    pub(crate) fn has_moved(&self, node: usize) -> bool {
+        self.episode.as_ref().is_some_and(|it| it.moves.contains(&node))
     }
 
     /// Returns true if the node had no fault in this episode.

@@ -55,6 +55,11 @@ struct Run<'a> {
     first_warnings: BTreeSet<String>,
     /// Copies have the name and the secret of their originals, in a cluster version that cannot tell them apart.
     may_mix_clusters: bool,
+    /// Copies have taken the exclusive names of originals that did not answer at their old addresses. They continue that cluster,
+    /// as new pods do.
+    may_fork: bool,
+    /// Earlier clients may have queued writes, and no worker runs.
+    may_have_queued_writes: bool,
 }
 
 impl Sequence {
@@ -75,6 +80,7 @@ impl Sequence {
         let cluster = &mut run.sides[ORIGINALS];
         cluster.machines.values_mut().for_each(|it| it.down_since = None);
         cluster.promises.allow_sets();
+        run.may_have_queued_writes = true;
         run.update_network();
         run.perform_and_check(self);
         run.into_report()
@@ -100,6 +106,8 @@ impl<'a> Run<'a> {
             writes_count: 0,
             first_warnings: BTreeSet::new(),
             may_mix_clusters: false,
+            may_fork: false,
+            may_have_queued_writes: false,
         }
     }
 
@@ -110,21 +118,29 @@ impl<'a> Run<'a> {
         }
         self.first_warnings = self.warnings(ORIGINALS).into_iter().map(|it| it.0).collect();
         self.next_election_at = self.setup.has_elections.then(|| self.site.now());
-        self.perform(&sequence.acts);
+        if !self.perform(&sequence.acts) {
+            return false;
+        }
         self.next_election_at = None;
         if self.sides.get(COPIES).is_some_and(|it| it.is_careless) {
             self.pass(self.setup.replace_after);
             self.end(COPIES, &self.sides[COPIES].nodes(), Outage::PowerCut);
             self.sides.truncate(COPIES);
         }
+        let are_whole = self.settle_and_check_writes();
+        (0..self.sides.len()).filter(|_| are_whole).for_each(|side| self.check_warnings(side));
+        are_whole
+    }
+
+    /// Returns true if all clusters have become whole. The operator causes no elections meanwhile.
+    fn settle_and_check_writes(&mut self) -> bool {
+        let next_election_at = self.next_election_at.take();
         let mut are_whole = true;
         for side in 0..self.sides.len() {
             are_whole &= self.settle(side);
         }
-        for side in (0..self.sides.len()).filter(|_| are_whole) {
-            self.check_writes(side);
-            self.check_warnings(side);
-        }
+        (0..self.sides.len()).filter(|_| are_whole).for_each(|side| self.check_writes(side));
+        self.next_election_at = next_election_at;
         are_whole
     }
 

@@ -1,5 +1,7 @@
 //! The input of a run: a setup and acts, and their random selection.
 
+mod subject;
+
 use std::fmt;
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use crate::DiskState;
+use subject::Subject;
 
 const ACTS_COUNT_MAX: usize = 8;
 
@@ -121,6 +124,8 @@ pub enum Who {
     One(usize),
     /// The leader of the controller.
     Leader,
+    /// The leader of the first partition.
+    PartitionLeader,
     /// A majority, or one of two nodes.
     Most(usize),
     /// The whole cluster.
@@ -180,6 +185,8 @@ pub struct Act {
     pub count: u32,
     /// If true, it applies to the copies, if these exist.
     pub is_for_copies: bool,
+    /// If true, it begins when the clusters are whole, and have passed the check of their writes.
+    pub awaits_repair: bool,
 }
 
 /// The input of a run.
@@ -197,18 +204,31 @@ fn pick<T: Copy>(rng: &mut StdRng, values: &[(T, u32)]) -> T {
     values.choose_weighted(rng, |it| it.1).expect("there are weights").0
 }
 
+fn draw_independent_acts(rng: &mut StdRng, mode: Mode) -> Vec<Act> {
+    let mut acts = Vec::new();
+    // Short sequences are cheaper, and leave more promises to check.
+    let count_max = rng.random_range(2..=ACTS_COUNT_MAX);
+    for _ in 0..rng.random_range(2..=count_max) {
+        let kind = Kind::draw(rng, mode);
+        acts.push(Act::draw(rng, kind, acts.last().copied()));
+    }
+    acts
+}
+
 impl Sequence {
     /// Draws a sequence. The variable `ACTS=0,2` keeps only the acts with these numbers, to narrow a failure down.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let setup = Setup::draw(rng);
-        let mut acts = Vec::new();
-        // Short sequences are cheaper, and leave more promises to check.
-        let count_max = rng.random_range(2..=ACTS_COUNT_MAX);
-        for _ in 0..rng.random_range(2..=count_max) {
-            acts.push(Act::draw(rng, setup.mode, acts.last().copied()));
-        }
+        let subject = Subject::of(seed);
+        let setup = match subject {
+            Some(subject) => subject.draw_setup(rng),
+            None => Setup::draw(rng),
+        };
+        let mut acts = match subject {
+            Some(subject) => subject.draw_acts(rng, &setup),
+            None => draw_independent_acts(rng, setup.mode),
+        };
         if let Ok(kept) = std::env::var("ACTS") {
             let numbers = kept.split(',').map(|it| it.parse::<usize>().expect("ACTS has numbers"));
             acts = numbers.map(|it| acts[it]).collect();
@@ -288,6 +308,37 @@ impl Setup {
 }
 
 impl Kind {
+    fn draw(rng: &mut StdRng, mode: Mode) -> Self {
+        let kinds = [
+            (Self::Restart, 6),
+            (Self::StartLate, 3),
+            (Self::Move, 4),
+            (Self::Wipe, 2),
+            (Self::Copy, 3),
+            (Self::IsolatedCopy, 1),
+            (Self::Restore, 1),
+            (Self::Drain, 3),
+            (Self::Add, 1),
+            (Self::GiveUp, 3),
+            (Self::Cut, 3),
+            (Self::PauseLeader, 1),
+            (Self::HarmDisk(DiskState::Hanging), 3),
+            (Self::HarmDisk(DiskState::Full), 1),
+            (Self::Replicas(1), 2),
+            (Self::Replicas(2), 1),
+            (Self::Replicas(3), 2),
+            (Self::Upgrade, 1),
+        ];
+        Self::draw_among(rng, &kinds, mode)
+    }
+
+    /// Draws one that is possible in this mode.
+    fn draw_among(rng: &mut StdRng, kinds: &[(Self, u32)], mode: Mode) -> Self {
+        let mut kinds = kinds.to_vec();
+        kinds.retain(|it| mode != Mode::Off || !it.0.needs_folders());
+        pick(rng, &kinds)
+    }
+
     /// Returns true if it has no span.
     fn is_command(self) -> bool {
         matches!(self, Self::Drain | Self::Add | Self::Replicas(_) | Self::PauseLeader)
@@ -304,29 +355,12 @@ impl Act {
         self.span + 13
     }
 
-    fn draw(rng: &mut StdRng, mode: Mode, previous: Option<Self>) -> Self {
-        let mut kinds = vec![
-            (Kind::Restart, 6),
-            (Kind::StartLate, 3),
-            (Kind::Move, 4),
-            (Kind::Wipe, 2),
-            (Kind::Copy, 3),
-            (Kind::IsolatedCopy, 1),
-            (Kind::Restore, 1),
-            (Kind::Drain, 3),
-            (Kind::Add, 1),
-            (Kind::GiveUp, 3),
-            (Kind::Cut, 3),
-            (Kind::PauseLeader, 1),
-            (Kind::HarmDisk(DiskState::Hanging), 3),
-            (Kind::HarmDisk(DiskState::Full), 1),
-            (Kind::Replicas(1), 2),
-            (Kind::Replicas(2), 1),
-            (Kind::Replicas(3), 2),
-            (Kind::Upgrade, 1),
-        ];
-        kinds.retain(|it| mode != Mode::Off || !it.0.needs_folders());
-        let kind = pick(rng, &kinds);
+    /// The time from its first beginning to its last end.
+    fn length(&self) -> u32 {
+        self.period() * (self.count - 1) + self.span
+    }
+
+    fn draw(rng: &mut StdRng, kind: Kind, previous: Option<Self>) -> Self {
         let first = rng.random_range(0..60);
         let most = (Who::Most(first), if kind == Kind::GiveUp { 20 } else { 2 });
         let is_restart = matches!(kind, Kind::Restart | Kind::Move | Kind::Wipe);
@@ -343,7 +377,7 @@ impl Act {
         // It begins just after the previous one, during it, just after its end, or when the cluster has recovered. A command
         // is most dangerous before a fault is noticed.
         let at = previous.map_or(0, |it| {
-            let length = it.period() * (it.count - 1) + it.span;
+            let length = it.length();
             let at_once = (0, if kind.is_command() { 6 } else { 1 });
             let delays =
                 [at_once, (rng.random_range(0..=length), 1), (length, 1), (length + 200, 4)];
@@ -357,6 +391,7 @@ impl Act {
             span: rng.random_range(span_min..span_max),
             count,
             is_for_copies: rng.random_ratio(1, 4),
+            awaits_repair: false,
         }
     }
 }

@@ -108,6 +108,12 @@ pub trait Site {
     fn note(&mut self, line: String);
     /// Announces that a second history or another cluster may arise from now on.
     fn allow_histories(&mut self) {}
+    /// Announces that no member runs, and that the next one may repeat the numbers of a generation under another cluster id.
+    fn forget_history(&mut self) {}
+    /// Returns true if the wall clock of a host has been set wrong.
+    fn has_wrong_clock(&self) -> bool {
+        false
+    }
 
     /// Starts a process, without waiting for it.
     fn start(&mut self, launch: &Launch);

@@ -61,6 +61,10 @@ impl Status {
         self.0["controller"]["leader"] == self.name()
     }
 
+    pub(crate) fn leads_first_partition(&self) -> bool {
+        self.0["partitions"][0]["leader"] == self.name()
+    }
+
     /// The number of replicas that each partition should have.
     pub(crate) fn copies_count(&self) -> usize {
         let replicas = self.0["replication"]["replicas"].as_u64().unwrap_or(0);

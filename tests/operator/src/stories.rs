@@ -5,7 +5,7 @@ use crate::Who::{All, Most, One};
 use crate::{Act, DiskState, JoinList, Kind, Outage, Sequence, Setup, Who};
 
 const fn act(kind: Kind, who: Who, outage: Outage, span: u32) -> Act {
-    Act { kind, who, outage, at: 0, span, count: 1, is_for_copies: false }
+    Act { kind, who, outage, at: 0, span, count: 1, is_for_copies: false, awaits_repair: false }
 }
 
 /// The fixed sequences, with their titles.

@@ -39,6 +39,10 @@ impl SimClock {
         self.offset_ms.fetch_add(if back { -by } else { by }, Ordering::SeqCst);
     }
 
+    pub(crate) fn has_jumped(&self) -> bool {
+        self.offset_ms.load(Ordering::SeqCst) != 0
+    }
+
     /// Sets the drift in parts per million, applied since the start of the simulation. Positive if the clock
     /// is fast.
     pub fn drift(&self, ppm: i32) {

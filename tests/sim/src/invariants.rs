@@ -149,6 +149,10 @@ impl Invariants {
         self.0.borrow_mut().invariants.clear();
     }
 
+    pub(super) fn have_ended(&self) -> bool {
+        self.0.borrow().invariants.is_empty()
+    }
+
     /// Records that a host has a new process.
     pub(super) fn process_started(&self, host: usize, version_max: ClusterVersion) {
         let mut state = self.0.borrow_mut();

@@ -7,7 +7,8 @@ use rand::RngExt;
 use super::background::WRITE_TIMEOUT;
 use super::{COPIES, Group, Isolation, ORIGINALS, Run, SECOND};
 use crate::promises::{Harm, WITH_ANCESTRY, WITH_RELOCATION};
-use crate::{Act, Address, DiskState, JoinList, Kind, Outage, Volume, Who};
+use crate::status::Status;
+use crate::{Act, Address, Addresses, DiskState, JoinList, Kind, Names, Outage, Volume, Who};
 
 /// More nodes take longer to simulate, and have the same roles.
 const NODES_COUNT_MAX: usize = 5;
@@ -22,7 +23,8 @@ struct Begun {
 }
 
 impl Run<'_> {
-    pub(super) fn perform(&mut self, acts: &[Act]) {
+    /// Returns false if a cluster has not become whole for an act that awaits it.
+    pub(super) fn perform(&mut self, acts: &[Act]) -> bool {
         let mut steps = Vec::new();
         for (number, act) in acts.iter().enumerate() {
             for at in (0..act.count).map(|it| act.at + it * act.period()) {
@@ -34,7 +36,13 @@ impl Run<'_> {
         let mut time = 0;
         for (at, number, is_end) in steps {
             let gap = self.setup.time(at - std::mem::replace(&mut time, at));
-            if begun.is_empty() {
+            let awaits_repair = acts[number].awaits_repair && at == acts[number].at && !is_end;
+            // Careless copies need not become whole, and the originals only when these have ended.
+            if awaits_repair && self.sides.iter().all(|it| !it.is_careless) {
+                if !self.settle_and_check_writes() {
+                    return false;
+                }
+            } else if begun.is_empty() {
                 self.pass_until_idle(gap);
             } else {
                 self.pass(gap);
@@ -45,6 +53,7 @@ impl Run<'_> {
                 self.finish(it);
             }
         }
+        true
     }
 
     /// Skips the time in which nothing would happen.
@@ -60,9 +69,11 @@ impl Run<'_> {
         // Otherwise, the speed of a drain would decide whether the next one happens.
         all.retain(|it| act.kind != Kind::Drain || !self.sides[side].machines[it].is_draining);
         let from = |first, count| all.iter().copied().cycle().skip(first).take(count).collect();
+        let mut find = |is_such| self.find_node(side, is_such).map_or(all[0], |it| it.0);
         let nodes = match act.who {
             Who::One(first) => from(first, 1),
-            Who::Leader => vec![self.controller_leader(side).map_or(all[0], |it| it.0)],
+            Who::Leader => vec![find(Status::leads_controller)],
+            Who::PartitionLeader => vec![find(Status::leads_first_partition)],
             Who::Most(first) => from(first, if all.len() > 2 { all.len() / 2 + 1 } else { 1 }),
             Who::All => all,
         };
@@ -114,10 +125,8 @@ impl Run<'_> {
             Kind::HarmDisk(state) => {
                 volumes.values().for_each(|&it| self.site.set_disk(it, state));
                 self.harmed_volumes.extend(volumes.values());
-                if self.sides[side].machines.values().filter(|it| !it.is_draining).count() == 1 {
-                    // A single node that cannot save its map repeats its generation at each start, with another cluster id.
-                    self.site.allow_histories();
-                }
+                let staying = self.sides[side].machines.values().filter(|it| !it.is_draining);
+                self.sides[side].may_repeat_generation |= staying.count() == 1;
                 self.harm(side, nodes, Harm::Crashed);
             }
             Kind::Replicas(count) => {
@@ -308,6 +317,14 @@ impl Run<'_> {
         if act.kind == Kind::IsolatedCopy {
             self.isolate(number, &Group { side: COPIES, nodes: nodes.clone() });
         }
+        let originals = &self.sides[ORIGINALS];
+        let finds_originals = act.kind == Kind::Copy
+            && originals.promises.is_whole()
+            && self.setup.addresses == Addresses::Kept;
+        self.may_fork = self.setup.names == Names::Exclusive
+            && !self.setup.separates_copies()
+            && !finds_originals
+            && !is_careless;
         self.launch(COPIES, &nodes);
         self.pass(delay);
         self.start(ORIGINALS, stopped);

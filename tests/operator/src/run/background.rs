@@ -146,6 +146,7 @@ impl Run<'_> {
         }
         let cluster = &mut self.sides[side];
         self.site.note(format!("{} is whole", cluster.name));
+        cluster.may_repeat_generation = false;
         cluster.promises.record_whole(now, statuses[0].1.copies_count());
         for (node, status) in &statuses {
             let machine = cluster.machine(*node);
@@ -165,13 +166,18 @@ impl Run<'_> {
                 .all(|it| self.site.call(it.1, &save, 5 * SECOND).is_some_and(|it| it == ["OK"]))
     }
 
-    pub(super) fn controller_leader(&mut self, side: usize) -> Option<(usize, Address)> {
+    /// The first node whose own status has this property.
+    pub(super) fn find_node(
+        &mut self,
+        side: usize,
+        is_such: fn(&Status) -> bool,
+    ) -> Option<(usize, Address)> {
         let mut running = self.sides[side].running().into_iter();
-        running.find(|it| Status::local(self.site, it.1).leads_controller())
+        running.find(|it| is_such(&Status::local(self.site, it.1)))
     }
 
     pub(super) fn pause_leader(&mut self, side: usize) {
-        let Some((node, address)) = self.controller_leader(side) else { return };
+        let Some((node, address)) = self.find_node(side, Status::leads_controller) else { return };
         self.site.signal(address, Signal::Pause);
         self.site.wait(SECOND * 3 / 2);
         self.site.signal(address, Signal::Resume);

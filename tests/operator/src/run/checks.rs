@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::{Run, SECOND};
+use crate::Check;
 use crate::promises::Expect;
 use crate::status::Status;
-use crate::{Check, Names};
 
 /// Longer than `--write-timeout`, so that the node decides.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,8 +62,11 @@ impl Run<'_> {
             let mut problems = Vec::from_iter(status.problems());
             // A pause makes a node slow for minutes, and a drain may leave fewer nodes than replicas.
             problems.retain(|it| !matches!(it.0, "slow" | "missing_members"));
-            // Earlier clients may have queued writes, and no worker runs.
-            problems.retain(|it| it.0 != "queue");
+            if self.may_have_queued_writes {
+                problems.retain(|it| !it.1.contains("has a write that has waited"));
+            }
+            // A change of the members can end the time in which the cluster has followed that clock.
+            problems.retain(|it| it.0 != "time_ahead" || !self.site.has_wrong_clock());
             // `hoard replicas` does not change the flags of the nodes.
             problems.retain(|it| !it.1.contains("run `hoard replicas "));
             problems.retain(|it| !self.first_warnings.contains(it.0));
@@ -74,10 +77,7 @@ impl Run<'_> {
 
     pub(super) fn check_warnings(&mut self, side: usize) {
         let may_have_sets = self.sides[side].promises.may_have_sets();
-        // Copies that take the exclusive names of stopped originals continue their cluster, as new pods do.
-        let may_fork = self.sides.len() > 1
-            && self.setup.names == Names::Exclusive
-            && !self.setup.separates_copies();
+        let may_fork = self.may_fork;
         let is_expected = |text: &str| {
             may_have_sets && text.contains("has set aside")
                 || may_fork && text.contains("another history")

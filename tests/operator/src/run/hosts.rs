@@ -8,6 +8,7 @@ use rand::seq::IndexedRandom;
 use super::{Isolation, Run, SECOND};
 use crate::deployment::Machine;
 use crate::promises::{Harm, WITH_MOVES};
+use crate::status::Status;
 use crate::{Address, Addresses, Cut, Outage, Process, Signal, Volume};
 
 /// The time from `SIGTERM` to `SIGKILL`, in seconds. It is longer than `--leave-timeout`.
@@ -95,6 +96,12 @@ impl Run<'_> {
     }
 
     pub(super) fn start_process(&mut self, side: usize, node: usize) {
+        if self.sides[side].may_repeat_generation {
+            let mut others = self.sides[side].running().into_iter().filter(|it| it.0 != node);
+            if !others.any(|it| Status::local(self.site, it.1).is_member()) {
+                self.site.forget_history();
+            }
+        }
         let cluster = &mut self.sides[side];
         cluster.machine(node).down_since = None;
         cluster.machine(node).started_at = self.site.now();

@@ -155,6 +155,16 @@ impl Site for SimSite<'_> {
         self.cluster.end_invariants();
     }
 
+    fn forget_history(&mut self) {
+        if !self.cluster.invariants.have_ended() {
+            self.cluster.reset_invariants();
+        }
+    }
+
+    fn has_wrong_clock(&self) -> bool {
+        self.cluster.nodes().into_iter().any(|it| self.cluster.clock(it).has_jumped())
+    }
+
     fn start(&mut self, launch: &Launch) {
         let ip = self.peer(launch.address).ip();
         let join = launch.join.iter().map(|it| self.join_entry(it)).collect();
