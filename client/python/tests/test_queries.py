@@ -22,6 +22,7 @@ from sqlalchemy.ext.asyncio import create_async_engine
 
 from scatterhoard import Queries
 from scatterhoard._queries import drivers, memo, reader
+from scatterhoard._statements import effect_of
 
 TABLES = ["shops", "products"]
 NAMES = "SELECT name FROM products ORDER BY id"
@@ -472,6 +473,11 @@ def test_memory_is_bounded_for_any_number_of_statements(queries, pool, monkeypat
     assert max(len(it._entries) for it in memos) == 5
 
 
+def test_the_remembered_effect_of_a_write_has_none_of_its_values():
+    effect = effect_of("""INSERT INTO "Shops" VALUES (17, 'a long text; delete it')""")
+    assert (effect.words, effect.reaches_all) == ({"insert", "into", "shops", "values"}, False)
+
+
 def test_without_a_cluster_queries_work_and_say_so_once(new_queries, pool, caplog):
     queries = new_queries(f"redis://127.0.0.1:{PORT + 8}")
     for name in ("a", "b", "c"):
@@ -632,6 +638,15 @@ def test_a_caller_with_locks_does_not_wait_for_a_load_behind_a_migration(queries
             first.commit()
         migration.result()
         assert load.result() == ["tea"]
+
+
+def test_a_reader_that_is_always_in_a_transaction_sweeps_after_it(queries, engine, database):
+    for _ in range(5):
+        database.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; UPDATE products SET price = 1; COMMIT")
+    with orm.Session(engine) as session, session.begin():
+        session.get(Shop, 1)
+        names(session)
+    assert database.execute("SELECT count(*) FROM scatterhoard_queries.marks") == [(2,)]
 
 
 def test_a_failed_check_leaves_the_transaction_usable(queries, engine, database):
