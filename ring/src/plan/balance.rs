@@ -54,7 +54,12 @@ pub(super) fn relieve_slow_member(load: &ClusterLoad<'_>) -> Option<MapChange> {
 /// their weights, unless its group would span fewer zones. As a result, equal nodes of a zone differ by at most one
 /// replica, and a new node gets its fair share from the others without moves between them. A slow node gets no replica:
 /// it would take long to receive the data, and its group cannot change again before that.
+///
+/// It waits while a member may just have died. The target may be the next process of a crash loop, and would be its second voter.
 pub(super) fn balance_replicas(load: &ClusterLoad<'_>) -> Option<MapChange> {
+    if !load.eligible.is_disjoint(&load.observed.disconnected) {
+        return None;
+    }
     let counts = || load.replica_counts.iter().map(|(&node, &count)| (node, count));
     let highest = counts().map(|(node, count)| load.height(node, count)).max()?;
     if counts().all(|(node, count)| load.height(node, count + 1) >= highest) {
