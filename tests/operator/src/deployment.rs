@@ -146,10 +146,16 @@ impl Deployment {
                 name != self.name && self.machines.keys().all(|&it| self.pod_name(it) != *name)
             }
         };
-        if machines().filter(|it| !it.is_new).count() == 1
-            && machines().flat_map(|it| &it.join).any(is_silent)
-        {
-            return Some("a single node has a silent address in --join");
+        if machines().flat_map(|it| &it.join).any(is_silent) {
+            let have_all_moved = self.machines.keys().all(|&it| self.promises.has_moved(it));
+            if machines().filter(|it| !it.is_new).count() == 1 {
+                return Some("a single node has a silent address in --join");
+            } else if have_all_moved
+                && self.setup.names != Names::Exclusive
+                && !self.promises.tolerates_faults()
+            {
+                return Some("a start at new addresses has a silent address in --join");
+            }
         }
         let needs_old_addresses = |(&node, it): (&usize, &Machine)| {
             self.promises.has_moved(node) && !self.reaches_other(node, &it.join)

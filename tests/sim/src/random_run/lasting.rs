@@ -155,10 +155,9 @@ impl RandomRun {
             }
         });
         self.cluster.end_processes(&restarted, outage);
-        if mode != Some(Always)
-            && next != Nothing
-            && (outage != Outage::Stop || restarted.contains(&broken))
-        {
+        let is_unclean = next != Nothing && (outage != Outage::Stop || restarted.contains(&broken));
+        let only_copy_crashed = lasting == Dead && situation.copies_count == 1;
+        if mode != Some(Always) && (is_unclean || only_copy_crashed) {
             self.outage_clients.allow_loss(saved_at, self.cluster.elapsed());
         }
         for node in restarted {
