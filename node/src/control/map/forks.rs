@@ -6,6 +6,7 @@
 //! and with members that have another cluster id. Nodes that were given up may return elsewhere, so they are also searched in `--join`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -68,8 +69,7 @@ impl Versioned for Ancestry {}
 requests! { Ancestry on Control: Ancestry as Bincode => Ancestry as Bincode; }
 
 /// A node of a fork, or one whose map has given up this starting node.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{name} has another history since generation {}. Stop one side, and start it with empty folders", meeting.since.number())]
+#[derive(Clone, Debug)]
 pub(crate) struct Conflict {
     /// Zero if it is unknown.
     node: NodeId,
@@ -106,6 +106,25 @@ struct State {
     doubted: Option<GenerationId>,
     /// The last map that waits for the answer, and its sender.
     withheld: Option<(ClusterMap, SocketAddr)>,
+}
+
+impl fmt::Display for Conflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = &self.name;
+        let since = self.meeting.since.number();
+        if self.is_unproven {
+            // It may have the only copy of the data, so nothing must be emptied.
+            write!(
+                f,
+                "{name} has continued the cluster at a new address. Add it to --join, or stop it if it is a copy"
+            )
+        } else {
+            write!(
+                f,
+                "{name} has another history since generation {since}. Stop one side, and start it with empty folders"
+            )
+        }
+    }
 }
 
 impl Conflict {

@@ -59,7 +59,7 @@ impl Run<'_> {
         }
     }
 
-    /// Restarts the nodes that are no members, if their `--join` lacks a node or has a silent address.
+    /// Restarts the nodes that are no members or ask for it, if their `--join` lacks a node or has a silent address.
     fn complete_join_lists(&mut self, side: usize) -> bool {
         let mut waiting = self.statuses(side);
         let cluster = &self.sides[side];
@@ -70,7 +70,8 @@ impl Run<'_> {
                 _ => join.len() == cluster.machines.len(),
             };
             let has_all = cluster.machines.values().all(|it| leads_to(join, it.address));
-            !(status.is_member() || is_right && has_all)
+            let is_waiting = !status.is_member() || status.mentions("Add it to --join");
+            is_waiting && !(is_right && has_all)
         });
         for &(node, _) in &waiting {
             let cluster = &mut self.sides[side];

@@ -80,7 +80,8 @@ impl Run<'_> {
         let may_fork = self.may_fork;
         let is_expected = |text: &str| {
             may_have_sets && text.contains("has set aside")
-                || may_fork && text.contains("another history")
+                || may_fork
+                    && (text.contains("another history") || text.contains("if it is a copy"))
         };
         let mut remaining = None;
         if self.sides.len() > 1 {

@@ -105,9 +105,9 @@ impl Findings {
             }),
             StartAction::RefuseGivenUp => self.fork.as_ref().map(Conflict::exit_message),
             StartAction::RefuseOther => self.other,
-            StartAction::AwaitMap => self.descendant.map(|Conflict { name, is_unproven, .. }| match is_unproven {
-                true => format!("{name} has continued the cluster at a new address. Add it to --join, or stop it if it is a copy"),
-                false => format!("{name} has given this node up, and cannot be reached from here"),
+            StartAction::AwaitMap => self.descendant.map(|it| match it.is_unproven {
+                true => it.to_string(),
+                false => format!("{} has given this node up, and cannot be reached from here", it.name),
             }),
             StartAction::AwaitOriginal => self.original.map(|node| {
                 format!(
