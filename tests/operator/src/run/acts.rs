@@ -264,7 +264,9 @@ impl Run<'_> {
         let newer = self.sides[side].others(&older);
         let was_whole = self.sides[side].promises.is_whole();
         let mut keys = BTreeSet::from_iter(self.sides[side].promises.promised_keys().cloned());
-        if act.outage == Outage::PowerCut {
+        // The machine that a folder leaves is switched off.
+        let is_moved = act.outage == Outage::Kill && self.setup.addresses != Addresses::Kept;
+        if act.outage == Outage::PowerCut || is_moved {
             // A torn record may have the text of a key.
             keys.retain(|key| !self.sides[side].promises.is_recent(key, self.site.now()));
         }
