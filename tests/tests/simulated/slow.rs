@@ -216,8 +216,15 @@ fn replace_leader(fault: Fault, seed: u64, rng: &mut StdRng) {
     cluster.set("a", "old").acked();
     cluster.wait(rng.random_range(2000..3000) * MILLISECOND);
     let (before, start) = (leaders_count(&cluster), cluster.elapsed());
+    let mut limit = 2 * SECOND;
     match fault {
-        Fault::Starved => cluster.starve(old, rng.random_range(100..150) * MILLISECOND),
+        Fault::Starved => {
+            let turn = rng.random_range(100..150) * MILLISECOND;
+            // A leader that keeps its lease marks no appends. It finds itself slow within six turns of its event loop, and
+            // a transfer takes it ten more.
+            limit = limit.max(16 * turn);
+            cluster.starve(old, turn);
+        }
         Fault::SlowLink => cluster.slow_down(old, rng.random_range(170..210) * MILLISECOND),
         Fault::OnlyHeartbeats => {
             cluster.hold_tasks_at(old, Failpoint::BeforeLeaseRenewal);
@@ -225,7 +232,7 @@ fn replace_leader(fault: Fault, seed: u64, rng: &mut StdRng) {
         }
     }
     while leaders_count(&cluster) == before {
-        assert!(cluster.elapsed() < start + 2 * SECOND, "{Liveness} {fault:?}: the leader stays");
+        assert!(cluster.elapsed() < start + limit, "{Liveness} {fault:?}: the leader stays");
         cluster.wait(10 * MILLISECOND);
     }
     println!("{fault:?}, {count} nodes: replaced after {:?}", cluster.elapsed() - start);

@@ -126,9 +126,9 @@ fn only_repairs_are_planned_during_a_reshape() {
 fn a_new_member_gets_no_share_while_another_one_may_just_have_died() {
     let mut cluster = cluster(3, 1, 4);
     cluster.join(4, "z0");
-    let (map, fine) = (&cluster.cluster_map, cluster.observed(cluster.alive.clone()));
+    let fine = cluster.observed(cluster.alive.clone());
     let moves = |observed: &Observed| {
-        let change = plan(map, &cluster.reports, observed);
+        let change = plan(&cluster.cluster_map, &cluster.reports, observed);
         matches!(change, Some(MapChange::SetPlacement { nodes, .. }) if nodes.contains(&node(4)))
     };
     assert!(moves(&fine));
