@@ -22,12 +22,15 @@ static ALLOCATOR: Aligned = Aligned;
 ///
 /// The cache of a thread is trimmed after each MiB of allocations. The default is 64 KiB, the buffer of each message of gossip.
 ///
+/// With `cache_oblivious`, each block of 16 KiB or more would take another page, which `maxmemory` does not count.
+///
 /// Only on Linux: jemalloc fails to start with these options where it has no background threads, as on macOS.
 #[cfg(target_os = "linux")]
 // SAFETY: jemalloc reads a C string from this symbol, and no other symbol has this name.
 #[unsafe(export_name = "_rjem_malloc_conf")]
-static JEMALLOC_CONF: &[u8; 140] = b"background_thread:true,max_background_threads:1,\
-    narenas:4,dirty_decay_ms:5000,muzzy_decay_ms:0,tcache_gc_incr_bytes:1048576,abort_conf:true\0";
+static JEMALLOC_CONF: &[u8; 162] = b"background_thread:true,max_background_threads:1,\
+    narenas:4,dirty_decay_ms:5000,muzzy_decay_ms:0,tcache_gc_incr_bytes:1048576,\
+    cache_oblivious:false,abort_conf:true\0";
 
 /// A smaller block that grows is moved by two calls of the thread cache. `realloc` of jemalloc takes four times as long.
 const MOVED_BYTES_MAX: usize = 1024;

@@ -9,6 +9,8 @@ use std::time::Duration;
 use scatterhoard_tests::process::resp::{Connection, Value};
 use scatterhoard_tests::process::{Cluster, hoard_path, http_get, wait_until};
 
+use super::import::contents::{Server, text};
+
 /// Timeout for a reply or an exit. Long, so that only a node that never answers fails.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -167,4 +169,24 @@ fn client(addr: SocketAddr) -> Connection {
 fn execute(addr: SocketAddr, line: &str) -> Value {
     let words: Vec<_> = line.split(' ').map(str::as_bytes).collect();
     client(addr).call(&words).expect("it is answered")
+}
+
+#[test]
+fn resident_memory_grows_like_counted_memory_for_large_values() {
+    for value_bytes in [14_000, 16_000, 20_000, 32_000] {
+        let cluster = Cluster::with_flags(1, &["--standalone"]);
+        let mut server = Server::open(cluster.any_key_addrs()[0], 0);
+        let value = vec![b'v'; value_bytes];
+        // The first part fills the buffers.
+        let [before, after] = [0..500, 500..(100 << 20) / value_bytes].map(|keys| {
+            keys.for_each(|key| drop(server.call(&[b"SET", key.to_string().as_bytes(), &value])));
+            let info = text(&server.run("INFO memory"));
+            ["used_memory_dataset:", "used_memory_rss:"].map(|name| {
+                let number = info.lines().find_map(|line| line.strip_prefix(name));
+                number.and_then(|it| it.parse::<f64>().ok()).expect(name)
+            })
+        });
+        let ratio = (after[1] - before[1]) / (after[0] - before[0]);
+        assert!(ratio < 1.1, "{ratio} for {value_bytes} bytes");
+    }
 }
