@@ -4,10 +4,11 @@ use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 #[cfg(feature = "tls")]
 use scatterhoard_client::TlsConfig;
 use scatterhoard_writes::SqlOptions;
+use tracing::level_filters::LevelFilter;
 
 /// Writes pending operations of a Scatterhoard cluster to a database, each exactly once.
 ///
@@ -27,6 +28,48 @@ pub(crate) struct Cli {
     pub(crate) command: Option<Command>,
     #[command(flatten)]
     pub(crate) work: WorkArgs,
+    #[command(flatten)]
+    pub(crate) log: LogArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Log")]
+pub(crate) struct LogArgs {
+    /// Log level on stderr: error, warn, info, debug, trace or off
+    #[arg(long = "log", env = "HOARD_WRITER_LOG", value_name = "LEVEL", global = true)]
+    #[arg(default_value = "info", value_parser = log_level)]
+    pub(crate) level: LevelFilter,
+    /// Form of the log: text, or json for one object per line
+    #[arg(
+        long = "log-format",
+        env = "HOARD_WRITER_LOG_FORMAT",
+        value_name = "text|json",
+        global = true
+    )]
+    #[arg(default_value = "text", value_parser = log_format)]
+    pub(crate) format: LogFormat,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    Text,
+    Json,
+}
+
+/// Templates of containers often leave a variable empty.
+fn log_level(text: &str) -> Result<LevelFilter, &'static str> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "" => Ok(LevelFilter::INFO),
+        "warning" => Ok(LevelFilter::WARN),
+        name => name.parse().or(Err("expected error, warn, info, debug, trace or off")),
+    }
+}
+
+fn log_format(text: &str) -> Result<LogFormat, &'static str> {
+    match text.trim() {
+        "" => Ok(LogFormat::Text),
+        name => LogFormat::from_str(name, true).or(Err("expected text or json")),
+    }
 }
 
 #[derive(Debug, Subcommand)]

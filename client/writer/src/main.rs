@@ -3,10 +3,10 @@
 
 mod args;
 mod http;
+mod log;
 mod outbox;
 
 use std::fs;
-use std::io::IsTerminal as _;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -24,13 +24,9 @@ use scatterhoard_writes::{
 use serde::Deserialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
-use tracing::{Level, info};
-use tracing_subscriber::filter::Targets;
-use tracing_subscriber::fmt;
-use tracing_subscriber::layer::SubscriberExt as _;
-use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing::{Level, error, info};
 
-use crate::args::{Cli, ClusterArgs, Command, DatabaseArgs, ReplayArgs, WorkArgs};
+use crate::args::{Cli, ClusterArgs, Command, DatabaseArgs, LogFormat, ReplayArgs, WorkArgs};
 use crate::outbox::Relay;
 
 /// Time to finish the current transactions: shorter than the 10 s after which container runtimes kill a process.
@@ -47,26 +43,21 @@ struct AllowFile {
 #[tokio::main]
 async fn main() -> ExitCode {
     let cli = Cli::parse();
-    // Without notices of the database.
-    let mut levels = Targets::new().with_default(Level::INFO).with_target("sqlx", Level::WARN);
-    if matches!(cli.command, Some(Command::Outbox(_))) {
-        // An installation that waits for a lock would be logged as a slow statement, with all its text.
-        levels = levels.with_target("sqlx::query", Level::ERROR);
-    }
-    let is_terminal = std::io::stderr().is_terminal();
-    // A separate thread writes the log, so that a full pipe does not stop the worker.
-    let (writer, log) = tracing_appender::non_blocking(std::io::stderr());
-    let lines = fmt::layer().with_writer(writer).with_ansi(is_terminal);
-    tracing_subscriber::registry().with(lines).with(levels).init();
+    let log = log::start(&cli);
     let result = match cli.command {
         Some(Command::Replay(args)) => replay(args).await,
         Some(Command::Man { dir }) => write_man_pages(&dir),
         Some(Command::Outbox(command)) => Box::pin(outbox::execute(*command)).await,
         None => Box::pin(work(cli.work)).await,
     };
+    let is_logged = cli.log.format == LogFormat::Json && tracing::enabled!(Level::ERROR);
+    if let (Err(error), true) = (&result, is_logged) {
+        error!("{}", describe(error));
+    }
     drop(log);
     match result {
         Ok(()) => ExitCode::SUCCESS,
+        Err(_) if is_logged => ExitCode::FAILURE,
         Err(error) => {
             eprintln!("hoard-writer: {}", describe(&error));
             ExitCode::FAILURE
