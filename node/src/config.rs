@@ -200,6 +200,11 @@ fn is_beyond_loopback(address: &SocketAddr) -> bool {
 }
 
 impl RuntimeConfig {
+    /// Returns true if a command that has taken this time belongs in the slow log.
+    pub(crate) fn is_slow(&self, time: Duration) -> bool {
+        u64::try_from(self.slow_usec()).is_ok_and(|usec| time >= Duration::from_micros(usec))
+    }
+
     /// Replaces the default by the mode of the last run.
     pub(crate) fn restore_compression(&self, mode: scatterhoard_store::Compression) {
         self.compression.swap(mode as u64);

@@ -68,6 +68,7 @@ use crate::partition::persistence;
 use crate::partition::replicas;
 use crate::partition::routing_table;
 use crate::partition::sweeper;
+use crate::partition::uses;
 use crate::pubsub;
 use crate::rng::Rng;
 use crate::runtime_config::log_level::LogLevel;
@@ -424,8 +425,10 @@ impl Node {
     fn leave_with(&self, timeout: Duration, if_needed: IfNeeded) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let started_at = Instant::now();
+            uses::log_all(&self.core.partitions, timeout).await;
+            let time_left = timeout.saturating_sub(started_at.elapsed());
             let LeaveProgress { remaining, reduced } =
-                leaving::leave(&self.core.control, timeout, if_needed).await;
+                leaving::leave(&self.core.control, time_left, if_needed).await;
             let needs_no_folder = leaving::release_folder(
                 &self.core.control,
                 timeout.saturating_sub(started_at.elapsed()),
@@ -467,6 +470,9 @@ impl Node {
             return self.leave(timeout);
         }
         Box::pin(async move {
+            let started_at = Instant::now();
+            uses::log_all(&self.core.partitions, timeout).await;
+            let timeout = timeout.saturating_sub(started_at.elapsed());
             health::release_leaderships(&self.core.control, timeout.min(RELEASE_MAX));
             let _late =
                 tokio::time::timeout(timeout, leaving::transfer_leaderships(&self.core.control))

@@ -30,6 +30,7 @@ pub(crate) mod start_time;
 pub(crate) mod state_machine;
 pub(crate) mod sweeper;
 pub(crate) mod unlogged;
+pub(crate) mod uses;
 pub(crate) mod wait_queue;
 
 use std::sync::Arc;

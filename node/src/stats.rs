@@ -50,8 +50,10 @@ pub(crate) struct Stats {
     cached_scripts: Mutex<(usize, usize)>,
     bytes_in: AtomicU64,
     bytes_out: AtomicU64,
-    /// By [`Database::number`].
+    /// The keys that this node has evicted as a leader, by [`Database::number`].
     evicted: [AtomicU64; Database::COUNT as usize + 1],
+    /// The keys that were evicted from any replica on this node.
+    applied_evictions: AtomicU64,
     expired: AtomicU64,
     leases_lost: AtomicU64,
     reads_confirmed: AtomicU64,
@@ -126,6 +128,7 @@ impl Default for Stats {
             bytes_in: AtomicU64::new(0),
             bytes_out: AtomicU64::new(0),
             evicted: Default::default(),
+            applied_evictions: AtomicU64::new(0),
             expired: AtomicU64::new(0),
             leases_lost: AtomicU64::new(0),
             reads_confirmed: AtomicU64::new(0),
@@ -283,6 +286,10 @@ impl Stats {
         self.evicted[usize::from(database.number())].fetch_add(keys, Ordering::Relaxed);
     }
 
+    pub(crate) fn count_applied_evictions(&self, keys: u64) {
+        self.applied_evictions.fetch_add(keys, Ordering::Relaxed);
+    }
+
     /// Counts expired keys that were removed.
     pub(crate) fn expired(&self, keys: u64) {
         self.expired.fetch_add(keys, Ordering::Relaxed);
@@ -394,6 +401,10 @@ impl Stats {
         self.evicted.iter().map(|count| count.load(Ordering::Relaxed)).sum()
     }
 
+    pub(crate) fn applied_evictions_count(&self) -> u64 {
+        self.applied_evictions.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn expired_count(&self) -> u64 {
         self.expired.load(Ordering::Relaxed)
     }
@@ -455,6 +466,7 @@ impl Stats {
         let all = [
             &self.bytes_in,
             &self.bytes_out,
+            &self.applied_evictions,
             &self.expired,
             &self.leases_lost,
             &self.reads_confirmed,

@@ -65,7 +65,7 @@ def one_node(run: Run) -> None:
         load.applications(Target(endpoint, is_unsharded=True), 4)
         load.families(Target(endpoint, is_unsharded=True), 4)
         load.conversations(endpoint, endpoint, 2)
-        call(endpoint, "KEYS page:1*", "HOARD.TOPKEYS", "SET moved 1", "MOVE moved 1", "FLUSHDB", "FLUSHALL")
+        call(endpoint, "KEYS page:1*", "HOARD.TOPKEYS", "HOARD.SAMPLE 100", "SET moved 1", "MOVE moved 1", "FLUSHDB", "FLUSHALL")
         check_coverage(load, endpoint)
 
 

@@ -126,6 +126,14 @@ pub enum Feature {
     JoinLists,
     /// Requests for a sync and the free space, before surplus replicas are dropped.
     DiskProbes,
+    /// Steps of `XREADGROUP` with `CLAIM`.
+    ClaimingReads,
+    /// The times of slow commands in the responses to forwarded ones.
+    CommandTimes,
+    /// Requests for a sample of a partition's keys.
+    KeySamples,
+    /// Steps with the last uses of keys.
+    LoggedUses,
 }
 
 impl Feature {
@@ -165,7 +173,13 @@ impl Feature {
             | Self::FollowerCounts
             | Self::RowWrites
             | Self::SizedBlocks => ClusterVersion(5),
-            Self::Sources | Self::JoinLists | Self::DiskProbes => ClusterVersion(6),
+            Self::Sources
+            | Self::JoinLists
+            | Self::DiskProbes
+            | Self::ClaimingReads
+            | Self::CommandTimes
+            | Self::KeySamples
+            | Self::LoggedUses => ClusterVersion(6),
         }
     }
 
@@ -202,6 +216,10 @@ impl Feature {
             Self::SizedBlocks => "trimming in blocks of limited size",
             Self::ForwardedHits => "the hits of forwarded reads",
             Self::DiskProbes => "a probe of a disk",
+            Self::ClaimingReads => "XREADGROUP with CLAIM",
+            Self::CommandTimes => "the time of a forwarded command",
+            Self::KeySamples => "a sample of keys",
+            Self::LoggedUses => "the last uses of keys",
             Self::FollowerCounts => "a wait for followers",
             Self::RowWrites => "HOARD.WRITE, or a pending update or initial value",
             Self::Sources => "the source of a recovery",

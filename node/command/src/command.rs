@@ -107,9 +107,17 @@ pub enum KeyspaceCommand<'a> {
         /// Number of keys of each kind.
         count: u32,
     },
+    /// `HOARD.SAMPLE`: random keys with their sizes, and the totals of the database.
+    Sample {
+        /// Number of keys; at most [`Self::SAMPLE_COUNT_MAX`].
+        count: u32,
+    },
 }
 
 impl KeyspaceCommand<'_> {
+    /// Maximum count of [`Self::Sample`]. With their first bytes, the keys fit into a message between nodes.
+    pub const SAMPLE_COUNT_MAX: u32 = 20_000;
+
     /// Maximum count of [`Self::TopKeys`].
     pub const TOP_KEYS_COUNT_MAX: u32 = 1000;
 }

@@ -296,7 +296,7 @@ impl Partition {
                 let found = keys(&self.leader, &|it| it == *key, self.now).len();
                 assert_eq!(info.is_ok_and(|it| it.kind != "negative"), found == 1);
             }
-            KeyspaceCommand::TopKeys { .. } => {
+            KeyspaceCommand::TopKeys { .. } | KeyspaceCommand::Sample { .. } => {
                 let mut found = 0;
                 let mut cursor = Cursor::START;
                 loop {

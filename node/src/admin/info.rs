@@ -313,7 +313,12 @@ fn stats(core: &AdminContext, viewer: Viewer, lines: &mut Lines) {
     lines.put("expired_keys", stats.expired_count());
     lines.put("expired_stale_perc", "0.00");
     lines.put("expired_time_cap_reached_count", 0);
-    lines.put("evicted_keys", stats.evicted_count());
+    let evicted_count = match viewer.origin {
+        // Cluster clients add up the nodes.
+        Origin::Cluster => stats.evicted_count(),
+        Origin::AnyKey | Origin::Peer => stats.applied_evictions_count(),
+    };
+    lines.put("evicted_keys", evicted_count);
     lines.put("acl_access_denied_auth", core.auth_throttle.failed_count());
     let [commands, keys, channels] = core.shared.users.log.denied_counts().map(|(_, count)| count);
     lines.put("acl_access_denied_cmd", commands);
@@ -440,9 +445,11 @@ fn errors(core: &AdminContext, _: Viewer, lines: &mut Lines) {
 fn cluster(core: &AdminContext, Viewer { origin, .. }: Viewer, lines: &mut Lines) {
     lines.put("cluster_enabled", u8::from(origin == Origin::Cluster));
     let map = core.shared.cluster_map.newest();
-    let members = map.iter().flat_map(|map| map.members.values());
-    let addresses: Vec<_> = members.map(|member| member.endpoints.any_key.to_string()).collect();
-    lines.put("any_key_addresses", addresses.join(","));
+    if core.shared.settings.has_addresses_in_info() {
+        let members = map.iter().flat_map(|map| map.members.values());
+        let addresses = Vec::from_iter(members.map(|member| member.endpoints.any_key.to_string()));
+        lines.put("any_key_addresses", addresses.join(","));
+    }
     // Summed by slot, so that no merge of partitions cancels a recovery.
     let recoveries = map.iter().flat_map(|map| {
         map.partitions.iter().map(|(&id, partition)| {

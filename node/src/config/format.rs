@@ -179,6 +179,57 @@ impl LiveFormat for Time {
     }
 }
 
+/// A duration that Redis has in microseconds, with -1 for `off`. A flag needs no unit.
+pub(super) struct Threshold;
+
+impl Threshold {
+    const IN_REDIS: Count<i64> = Count(-1..=i64::MAX);
+}
+
+impl Format for Threshold {
+    type Value = i64;
+
+    fn parse(&self, text: &str) -> Result<i64, String> {
+        if text.eq_ignore_ascii_case("off") {
+            return Ok(-1);
+        }
+        let time = || parse_text(text).map(|HumanDuration(time)| saturate(time.as_micros()));
+        let usec =
+            Self::IN_REDIS.parse(text.strip_suffix("us").unwrap_or(text)).or_else(|_| time());
+        usec.or(Err("expected a time such as 10ms or 500us, or off".to_owned()))
+    }
+
+    fn parse_in_redis(&self, text: &[u8]) -> Result<i64, SettingError> {
+        Self::IN_REDIS.parse_in_redis(text)
+    }
+
+    fn show(&self, &usec: &i64) -> String {
+        match usec {
+            -1 => "off".to_owned(),
+            1000..=1_000_000_000 if usec % 1000 == 0 => format!("{}ms", usec / 1000),
+            _ => format!("{usec}us"),
+        }
+    }
+
+    fn show_in_redis(&self, usec: &i64) -> String {
+        usec.to_string()
+    }
+
+    fn out_of_bounds(&self, usec: &i64) -> Option<String> {
+        parse_error(self, usec)
+    }
+}
+
+impl LiveFormat for Threshold {
+    fn encode(&self, usec: i64) -> u64 {
+        usec.cast_unsigned()
+    }
+
+    fn decode(&self, bits: u64) -> i64 {
+        bits.cast_signed()
+    }
+}
+
 /// A duration that Redis has in seconds: a flag needs no unit.
 pub(super) struct WholeSeconds;
 

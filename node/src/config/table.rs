@@ -31,7 +31,7 @@ use scatterhoard_store::{Compression, EventFilter, Policy, Trim};
 use super::format::{
     ByteRate, Count, DatabaseNumber, Databases, EventClasses, EvictionPolicy, Factor, FileMode,
     Format, Fsync, LiveFormat, MemoryLimit, OneOf, Partitions, RequiredByDefault, SecretText,
-    SecretTextOr, Size, Text, TextOr, Time, WholeSeconds, YesMeans, YesNo,
+    SecretTextOr, Size, Text, TextOr, Threshold, Time, WholeSeconds, YesMeans, YesNo,
 };
 use super::given::{Given, Marks};
 use super::setting::{
@@ -685,6 +685,27 @@ declare_settings! {
                        clients that search for the master). All serve every command. Use the same on all nodes",
             },
         },
+        /// False if `INFO cluster` omits the field `any_key_addresses`, whose colons some programs cannot parse.
+        has_addresses_in_info: bool = true => {
+            format: YesNo,
+            flag: Flag {
+                name: "info-addresses", value: "yes|no", section: Section::Clients,
+                help: "yes or no: list the members in INFO cluster. Ray needs no. `hoard import --follow` then \
+                       uses only the nodes in its --to",
+            },
+            config_set: ["info-addresses"],
+        },
+        /// Time in microseconds from which a command is in the slow log; -1: none is.
+        slow_usec: i64 = 10_000 => {
+            format: Threshold,
+            // `--slowlog-log-slower-than` is an argument of redis-server, which also selects the defaults of Redis.
+            flag: Flag {
+                name: "slow-threshold", value: "TIME|off", section: Section::Clients,
+                help: "Time from which a command is in SLOWLOG. As in Redis, a number without a unit is in \
+                       microseconds",
+            },
+            config_set: ["slowlog-log-slower-than"],
+        },
         /// True if the Redis and Sentinel ports answer clients from other machines only with the error of protected mode.
         #[doc(hidden)]
         denies_remote_clients: bool = false,
@@ -698,11 +719,6 @@ declare_settings! {
 
     // Settings of Redis that only `CONFIG SET` changes. The defaults are those of Redis.
     without_flag {
-        /// Threshold for slow batches in microseconds; negative: none is slow.
-        slow_usec: i64 = 10_000 => {
-            format: Count(-1..=i64::MAX),
-            config_set: ["slowlog-log-slower-than"],
-        },
         /// Maximum number of entries in the slow log. See [`Config::SLOW_LOG_COUNT_MAX`].
         slow_count_max: u64 = 128 => {
             format: Count(0..=u64::MAX),

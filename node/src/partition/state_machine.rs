@@ -90,6 +90,9 @@ impl PartitionStateMachine {
         if store.may_reclaim() {
             self.sweeper.wake();
         }
+        if let count @ 1.. = store.take_new_evictions_count() {
+            self.stats.count_applied_evictions(count);
+        }
         store.catch_up_compression();
         self.memory.follow_policy(store);
         self.pubsub.notify(self.partition, &store.take_events());

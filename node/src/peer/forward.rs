@@ -4,6 +4,7 @@
 pub(crate) mod message;
 #[cfg(test)]
 mod recorded;
+mod times;
 pub(crate) mod version_1;
 
 use std::borrow::Cow;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::message::{CONTINUED, VERSION};
 use self::message::{CancelRequest, ForwardRequest, ForwardResponse};
+pub(crate) use self::times::CommandTime;
 use crate::outcome::Outcome;
 pub(crate) use crate::peer::fence::{Fence, LeaderTerm};
 use crate::peer::kind::RequestKind;
@@ -49,6 +51,20 @@ pub(crate) type Replies = Vec<(Outcome, Bytes)>;
 /// The same outcome for all commands, without replies.
 pub(crate) fn all_with(outcome: Outcome, count: usize) -> Replies {
     vec![(outcome, Bytes::new()); count]
+}
+
+/// The answer to a pipeline.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Response {
+    pub(crate) replies: Replies,
+    pub(crate) times: Vec<CommandTime>,
+}
+
+impl Response {
+    /// The same outcome for all commands, without replies.
+    pub(crate) fn all_with(outcome: Outcome, count: usize) -> Self {
+        Self { replies: all_with(outcome, count), times: Vec::new() }
+    }
 }
 
 /// The number of clients whose commands a request contains.
@@ -86,7 +102,7 @@ pub(crate) fn send(
     Outgoing { node, database, protocol, senders, count, commands }: Outgoing<'_>,
     fence: &Fence,
     deadline: ResponseDeadline,
-) -> impl Future<Output = Option<Replies>> + Send + use<> {
+) -> impl Future<Output = Option<Response>> + Send + use<> {
     let (deadline, respond_by, peers) = match deadline {
         ResponseDeadline::At(at) => (at, at, None),
         ResponseDeadline::AfterScripts(at) => (
@@ -106,7 +122,7 @@ pub(crate) fn send(
     });
     let stats = Arc::clone(&core.stats);
     async move {
-        let Some(call) = call else { return Some(all_with(Outcome::NotDone, count)) };
+        let Some(call) = call else { return Some(Response::all_with(Outcome::NotDone, count)) };
         let response = tokio::select! {
             biased;
             response = call => response,
@@ -114,25 +130,27 @@ pub(crate) fn send(
         };
         Some(match response {
             Ok(response) if response == CONTINUED => return None,
-            Ok(response) => replies_of(&stats, Some(response), count),
+            Ok(response) => decode_response(&stats, Some(response), count),
             Err(
                 RpcError::NotSent(_)
                 | RpcError::Refused(_)
                 | RpcError::DeadlineExceeded { sent: false },
-            ) => all_with(Outcome::NotDone, count),
+            ) => Response::all_with(Outcome::NotDone, count),
             Err(RpcError::NoReply | RpcError::DeadlineExceeded { sent: true }) => {
-                all_with(Outcome::InDoubt, count)
+                Response::all_with(Outcome::InDoubt, count)
             }
         })
     }
 }
 
-/// The replies in a response, whose hits and misses it counts. If it is lost or malformed, all outcomes are unknown.
-pub(crate) fn replies_of(stats: &Stats, response: Option<Bytes>, count: usize) -> Replies {
+/// Decodes a response, and counts its hits and misses. If it is lost or malformed, all outcomes are unknown.
+pub(crate) fn decode_response(stats: &Stats, response: Option<Bytes>, count: usize) -> Response {
     let decoded = response.and_then(|response| ForwardResponse::decode(&response, count));
-    let Some((replies, lookups)) = decoded else { return all_with(Outcome::InDoubt, count) };
+    let Some((response, lookups)) = decoded else {
+        return Response::all_with(Outcome::InDoubt, count);
+    };
     stats.count_client_lookups(lookups);
-    replies
+    response
 }
 
 /// Asks a node to cancel the commands of a request that are still queued.

@@ -422,6 +422,7 @@ impl ClientPause {
                 | KeyspaceCommand::RandomKey
                 | KeyspaceCommand::Queues { .. }
                 | KeyspaceCommand::Inspect { .. }
+                | KeyspaceCommand::Sample { .. }
                 | KeyspaceCommand::TopKeys { .. },
             )
             | Command::Session(_)

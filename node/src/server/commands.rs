@@ -5,7 +5,8 @@
 //! reply mode: no lock, no allocation and no clock, unless the user is restricted.
 //!
 //! A batch of commands is timed as a whole, and its time is
-//! divided evenly among them. Only commands that are served alone and may take long are timed individually.
+//! divided evenly among them. Only commands that are served alone and may take long are timed individually. The slow log
+//! leaves out waits: see [`slowlog`].
 
 mod acl;
 pub(crate) mod blocking;
@@ -108,7 +109,7 @@ pub(super) struct ConnectionState {
     requests: Range<usize>,
     /// Position of the last of them.
     last_request_at: usize,
-    slow_requests: Vec<slowlog::SlowRequests>,
+    pub(super) slow: slowlog::Unlogged,
     export: export::ExportState,
     pub(super) writes: EarlierWrites,
     writes_since_wait: EarlierWrites,
@@ -161,7 +162,7 @@ impl ConnectionState {
             last: None,
             requests: 0..0,
             last_request_at: 0,
-            slow_requests: Vec::new(),
+            slow: slowlog::Unlogged::default(),
             export: export::ExportState::default(),
             writes: EarlierWrites::default(),
             writes_since_wait: EarlierWrites::default(),
@@ -427,6 +428,7 @@ impl ConnectionState {
             self.record_latency(each);
         }
         self.runs.clear();
+        self.slow.has_waited = false;
         self.client.record_commands(count);
     }
 
@@ -464,12 +466,10 @@ impl ConnectionState {
 
     /// Logs the batch if its commands were too slow on average.
     fn record_latency(&mut self, each: Duration) {
-        let settings = &self.core.shared.settings;
-        let (slow_usec, spike_ms) = (settings.slow_usec(), settings.latency_threshold_ms());
-        if u64::try_from(slow_usec).is_ok_and(|usec| each >= Duration::from_micros(usec)) {
-            self.slow_requests
-                .push(slowlog::SlowRequests { range: self.requests.clone(), duration: each });
+        if self.core.shared.settings.is_slow(each) {
+            self.record_slow_batch(each);
         }
+        let spike_ms = self.core.shared.settings.latency_threshold_ms();
         if spike_ms > 0 && each >= Duration::from_millis(spike_ms) {
             let ms = u64::try_from(each.as_millis()).unwrap_or(u64::MAX);
             self.core.shared.stats.latency_events.add(self.core.shared.wall.now(), ms);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use scatterhoard_command::{encode_error, parse};
 use scatterhoard_resp::{Args, Encoder, Protocol};
 
-use self::batch::{Batch, Queued};
+use self::batch::{Batch, Queued, SlowCommand};
 use super::context::ServerContext;
 use super::execute::job_request::Request;
 use super::request::RequestContext;
@@ -25,6 +25,16 @@ pub(crate) async fn serve_one(
     request: Request<'_>,
     out: &mut Vec<u8>,
 ) -> ReplyKind {
+    serve_timed(core, context, request, out).await.0
+}
+
+/// The same, and returns the commands for the slow log.
+pub(crate) async fn serve_timed(
+    core: &Arc<ServerContext>,
+    context: RequestContext,
+    request: Request<'_>,
+    out: &mut Vec<u8>,
+) -> (ReplyKind, Vec<SlowCommand>) {
     let (mut batch, mut buffer) = (Box::new(Batch::new(core, context)), Vec::new());
     if let Request::Command(args, _) = request {
         Encoder::new(&mut buffer, Protocol::Resp2).request(args);
@@ -35,12 +45,12 @@ pub(crate) async fn serve_one(
         assert!(queued != Queued::Alone, "callers pass only commands with keys");
         while !Box::pin(batch.finish(&buffer, out)).await {}
         if queued == Queued::Added {
-            return batch.last_kind;
+            return (batch.last_kind, batch.slow_commands);
         }
     }
 }
 
-/// The same for a command that is not parsed yet.
+/// As [`serve_one`], for a command that is not parsed yet.
 pub(crate) async fn call(
     core: &Arc<ServerContext>,
     context: RequestContext,

@@ -27,7 +27,8 @@ use self::receipts::{Answer, Certainty};
 use crate::clock::WallClock as _;
 use crate::outcome::Outcome;
 use crate::peer::forward::{
-    self, Fence, LeaderTerm, Outgoing, Replies, ResponseDeadline, Senders, all_with, version_1,
+    self, Fence, LeaderTerm, Outgoing, Replies, Response, ResponseDeadline, Senders, all_with,
+    version_1,
 };
 use crate::server::context::ServerContext;
 use crate::server::request::Effect;
@@ -73,7 +74,7 @@ pub(super) fn send(
     core: &Arc<ServerContext>,
     pipeline: Pipeline,
     deadline: Instant,
-) -> impl Future<Output = Replies> + Send + use<> {
+) -> impl Future<Output = Response> + Send + use<> {
     let Pipeline { node, requests, commands, has_atomic, senders, database, protocol, .. } =
         pipeline;
     let count = commands.len();
@@ -91,27 +92,29 @@ pub(super) fn send(
         )
     });
     async move {
-        let Some((mut request, response)) = sent else { return all_with(Outcome::NotDone, count) };
+        let Some((mut request, response)) = sent else {
+            return Response::all_with(Outcome::NotDone, count);
+        };
         let mut resolve_by = deadline;
         let response = async {
-            if let Some(replies) = response.await {
-                return replies;
+            if let Some(response) = response.await {
+                return response;
             }
             let fetch = continued::fetch(&request.core, node, request.fence.request.nonce);
             let response = Box::pin(fetch).await;
             // The wait at the leader does not count.
             resolve_by = Instant::now() + request.core.shared.config.write_timeout;
-            forward::replies_of(&request.core.shared.stats, response, count)
+            forward::decode_response(&request.core.shared.stats, response, count)
         };
         let mut from_successors = Replies::new();
         let successors_know_all = async {
             sleep(CHECK_INTERVAL).await;
             Box::pin(request.ask_successors(&mut from_successors)).await;
         };
-        let mut replies = tokio::select! {
+        let Response { mut replies, times } = tokio::select! {
             biased;
-            replies = response => replies,
-            () = successors_know_all => all_with(Outcome::InDoubt, count),
+            response = response => response,
+            () = successors_know_all => Response::all_with(Outcome::InDoubt, count),
         };
         request.awaited_node = None;
         if has_atomic && request.core.clients.monitors.is_active() {
@@ -132,7 +135,7 @@ pub(super) fn send(
             }
             keep_order(&request.commands, &mut replies);
         }
-        replies
+        Response { replies, times }
     }
 }
 

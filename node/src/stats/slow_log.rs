@@ -1,6 +1,4 @@
 //! The slow log: `SLOWLOG`.
-//!
-//! The time of a command lasts from reading it until its reply is ready, and includes the wait for other nodes.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

@@ -44,6 +44,7 @@ pub use observe::events::{EventFilter, KeyEvent, UnknownEventClass};
 pub use observe::hit_ratio::sampler::SharedEstimator;
 pub use observe::hit_ratio::{HitCurve, HitEstimator, MEMORY_FACTORS, ReadCounts};
 pub use observe::removals::{Removal, RemovalCause};
+pub use observe::uses::UsesPage;
 pub use observe::watch::Watch;
 pub use offload::combined::CombinedString;
 pub use offload::detached::{DetachedKeys, MeasuredReply, SHORT_READ_ELEMENTS_MAX};

@@ -5,4 +5,5 @@ pub(crate) mod awaited;
 pub(crate) mod events;
 pub(crate) mod hit_ratio;
 pub(crate) mod removals;
+pub(crate) mod uses;
 pub(crate) mod watch;

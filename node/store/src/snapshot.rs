@@ -166,7 +166,15 @@ impl SnapshotInstall {
     pub(crate) fn scope_of(&self, index: u64, entry: &LogEntry<'_>) -> EntryScope {
         let (entry_version, stamp) = (entry.version(), self.stamp.max(entry.timestamp()));
         let (version, slots_count) = (self.versions.next(stamp), self.slots_arrived);
-        EntryScope { entry_version, index, stamp, version, slots_count, is_logged: true }
+        EntryScope {
+            entry_version,
+            index,
+            stamp,
+            version,
+            step_number: 0,
+            slots_count,
+            is_logged: true,
+        }
     }
 
     /// The newest log entry whose effect an installed slot contains. It can be later than the index of its piece, which

@@ -14,6 +14,7 @@ use crate::log::version::Versions;
 use crate::observe::awaited::AwaitedKeys;
 use crate::observe::hit_ratio::sampler::Sampler;
 use crate::observe::removals::{Removal, RemovalCause, Removals};
+use crate::observe::uses::KnownUses;
 use crate::observe::watch::Watches;
 use crate::offload::rehearsal::{Effect, Rehearsed, Scratch};
 use crate::offload::slices::SlicedEntry;
@@ -28,7 +29,7 @@ use crate::table::prefetch::{CACHED_ENTRY_BYTES_MAX, PREFETCH_KEYS_MAX};
 use crate::table::slot_table::{SlotTable, Usage};
 use crate::table::tag_index::{TagIndex, indexed_count};
 use crate::table::writer::Writer;
-use crate::{EventFilter, OpError, Reply, UnixMillis, Write, keys_of_write};
+use crate::{EventFilter, InitialAccess, OpError, Reply, UnixMillis, Write, keys_of_write};
 
 /// State machine of a partition, built from its log.
 ///
@@ -77,6 +78,7 @@ pub struct Store {
     pub(crate) draws_count: AtomicU64,
     /// False during [`Self::untouched_if`].
     pub(crate) touches: AtomicBool,
+    pub(crate) uses: KnownUses,
     /// Increases with every change, except by active expiry. Not part of the replicated state.
     pub(crate) revision: u64,
     pub(crate) rehearsed: Option<Box<Rehearsed>>,
@@ -108,6 +110,8 @@ pub(crate) struct EntryScope {
     pub(crate) stamp: UnixMillis,
     /// Version of the first step.
     pub(crate) version: u64,
+    /// Differs between the steps of one entry, and between writes without a log.
+    pub(crate) step_number: u64,
     /// Number of slots, from the first on, that may change: during a snapshot installation, those that have
     /// arrived.
     pub(crate) slots_count: usize,
@@ -129,7 +133,7 @@ impl EntryScope {
 
     /// The scope for the step with this number.
     pub(crate) fn of_step(self, number: u64) -> Self {
-        Self { version: self.version + number, ..self }
+        Self { version: self.version + number, step_number: self.step_number + number, ..self }
     }
 }
 
@@ -171,6 +175,7 @@ impl Store {
             sampler: None,
             draws_count: AtomicU64::new(0),
             touches: AtomicBool::new(true),
+            uses: KnownUses::default(),
             revision: 0,
             rehearsed: None,
             sliced: None,
@@ -241,7 +246,15 @@ impl Store {
         // expiry would have different keys.
         let stamp = self.stamp.max(timestamp);
         let (version, slots_count) = (self.versions.next(stamp), self.slots.len());
-        EntryScope { entry_version, index, stamp, version, slots_count, is_logged: true }
+        EntryScope {
+            entry_version,
+            index,
+            stamp,
+            version,
+            step_number: 0,
+            slots_count,
+            is_logged: true,
+        }
     }
 
     pub(crate) fn begin_entry(&mut self, scope: EntryScope) -> EntryScope {
@@ -549,6 +562,11 @@ impl Store {
         self.sample_write(at, write, hash_min);
         if self.compression.is_some() {
             self.schedule_compression(at, write);
+        }
+        if let Write::Restore { key, access: InitialAccess::IdleSecs(1..), .. } = write
+            && matches!(reply, Ok(Reply::Ok))
+        {
+            self.uses.record_restored(KeyHash::new(key, self.seed));
         }
         if let Some(hash) = emptied_key {
             self.removals.add(hash, Removal { time: stamp, cause: RemovalCause::Deleted });

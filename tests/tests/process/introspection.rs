@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use scatterhoard_tests::process::{Cluster, wait_until};
 
+use super::import::contents::{Server, text};
+
 fn connect(addr: SocketAddr, lines: &[&str]) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(addr).expect("the node listens");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a valid timeout");
@@ -162,4 +164,14 @@ fn database_0_of_the_cluster_port_is_the_same_from_other_databases() {
         assert!(!exists("a") && !exists("b"));
     }
     check(any_key, &[("DBSIZE", ":3"), ("GET a", "$5\r\nother")]);
+}
+
+#[test]
+fn an_option_omits_the_only_values_with_colons_in_info_cluster() {
+    for (value, has_colons) in [("yes", true), ("no", false)] {
+        let cluster = Cluster::with_flags(1, &["--standalone", "--info-addresses", value]);
+        let info = text(&Server::open(cluster.any_key_addrs()[0], 0).run("INFO cluster"));
+        assert!(info.contains("cluster_enabled:0"), "{info}");
+        assert_eq!(info.lines().any(|it| it.matches(':').count() > 1), has_colons, "{info}");
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use scatterhoard_sim::{Cluster, Connection, Task};
+use scatterhoard_sim::{Cluster, Connection, Port, Task};
 
 use super::databases::{connect, leader_of, send};
 
@@ -253,5 +253,30 @@ fn no_script_overtakes_a_blocked_client_in_a_busy_queue() {
         let lines = "RPUSH {k} a\nEVAL return(redis.call('DEL',KEYS[1])) 1 {k}";
         assert_eq!(cluster.send_command(&writer, lines), "1\n0", "round {round}");
         assert_eq!(cluster.wait_task(&worker), "[{k} a]");
+    }
+}
+
+#[test]
+fn a_blocked_reader_claims_an_entry_when_it_becomes_idle() {
+    let cluster = &mut Cluster::builder(3).partitions(1).build(10_603);
+    let start = "XGROUP CREATE s g $ MKSTREAM\nXADD s 1-1 f v\nXREADGROUP GROUP g dead STREAMS s >";
+    assert!(cluster.send_once(1, start).starts_with("OK\n1-1\n["));
+    // At each node, and across the crash of a leader.
+    for (node, deliveries_count) in [1, 2, 3, 0].into_iter().zip(1..) {
+        let leader = cluster.leader_of("s");
+        let connection =
+            cluster.open_connection(if node == 0 { leader % 3 + 1 } else { node }, Port::AnyKey);
+        let read = "XREADGROUP GROUP g live BLOCK 0 CLAIM 3000 STREAMS s >";
+        let reply = cluster.spawn_command(&connection, read);
+        cluster.wait(Duration::from_secs(1));
+        assert!(!reply.is_done());
+        if node == 0 {
+            cluster.crash(leader);
+        }
+        let reply = cluster.wait_task(&reply);
+        let words = Vec::from_iter(reply.split([' ', ',', '[', ']']).filter(|it| !it.is_empty()));
+        let ["s", "1-1", "f", "v", idle_ms, count] = words[..] else { panic!("{reply}") };
+        assert!((3000..3500).contains(&idle_ms.parse().expect("a number")), "{reply}");
+        assert_eq!(count, deliveries_count.to_string());
     }
 }

@@ -156,3 +156,26 @@ fn run_seed(seed: u64) {
     let clusters = cluster.cluster_ids().len();
     assert!(clusters == 1 && created == 1, "{created} nodes created {clusters} clusters");
 }
+
+#[test]
+fn all_commands_wait_for_a_node_that_answers_ping() {
+    let commands = [
+        ("FLUSHALL", "OK"),
+        ("SCAN 0", "[0 []]"),
+        ("KEYS *", "[]"),
+        ("DBSIZE", "0"),
+        ("PUBLISH c m", "0"),
+        ("SCRIPT FLUSH", "OK"),
+        ("FUNCTION LIST", "[]"),
+        ("ACL SETUSER app", "OK"),
+        ("WAIT 0 0", "0"),
+        ("GET k", "nil"),
+    ];
+    for (command, reply) in commands {
+        let cluster = &mut Cluster::builder(1).start(10_604);
+        cluster.wait(Duration::from_millis(50));
+        assert_ne!(cluster.process_state(1), ProcessState::Member);
+        assert_eq!(cluster.send_once(1, "PING"), "PONG");
+        assert_eq!(cluster.send_once(1, command), reply, "{command}");
+    }
+}

@@ -330,3 +330,21 @@ fn each_partition_evicts_its_share_in_the_first_cluster_version() {
     wait_below_limit(&mut cluster);
     assert!(keys_count(&mut cluster, &old) < 3000 && keys_count(&mut cluster, &new) < 2000);
 }
+
+#[test]
+fn info_counts_the_evictions_at_followers_and_the_metrics_count_each_once() {
+    let builder = Cluster::builder(3).partitions(1).maxmemory(LIMIT_BYTES, Policy::AllKeysLru);
+    let cluster = &mut builder.build(10_602);
+    let connection = connect(cluster, 1, 0);
+    write_slowly(cluster, &connection, 0..6000);
+    wait_below_limit(cluster);
+    cluster.wait(SECOND);
+    let evicted_count = 6000 - keys_count(cluster, &connection);
+    assert!(evicted_count > 0);
+    for node in 1..=3 {
+        let info = cluster.send_once(node, "INFO stats");
+        assert!(info.contains(&format!("evicted_keys:{evicted_count}\r")), "{info}");
+    }
+    let counts = [1, 2, 3].map(|node| cluster.metric(node, "hoard_evicted_keys_total"));
+    assert_eq!(counts.iter().sum::<u64>(), evicted_count as u64);
+}

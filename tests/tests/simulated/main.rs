@@ -19,6 +19,7 @@ mod forwarding;
 mod full_memory;
 mod hit_ratio;
 mod key_moves;
+mod key_uses;
 mod keyspace_hits;
 mod library;
 mod links;

@@ -151,7 +151,9 @@ pub(super) fn needs_of<'a>(spec: &'static CommandSpec, args: Args<'a>) -> Vec<Ne
             vec![Need::AllKeys(WRITE), Need::Flush(spec.name)]
         }
         "hoard.invalidate" => vec![Need::AllKeys(WRITE)],
-        "hoard.topkeys" | "hoard.queues" | "hoard.export" | "sync" => vec![Need::AllKeys(READ)],
+        "hoard.topkeys" | "hoard.sample" | "hoard.queues" | "hoard.export" | "sync" => {
+            vec![Need::AllKeys(READ)]
+        }
         // A load lease delays other clients, and a change of a bucket returns its rows.
         "hoard.get" | "hoard.pending" if args.len() > 2 => {
             rest.take(1).map(|key| Need::Key(key, READ | WRITE)).collect()

@@ -84,6 +84,7 @@ fn no_request_reaches_other_keys_indirectly() {
         ("HOARD.INVALIDATE TAG t", "*"),
         ("HOARD.INVALIDATE PREFIX a", "*"),
         ("HOARD.TOPKEYS", "*"),
+        ("HOARD.SAMPLE 5", "*"),
         ("HOARD.INSPECT b", "b"),
         ("HOARD.GET r", "ok"),
         ("HOARD.GET r LEASE 5", "r"),

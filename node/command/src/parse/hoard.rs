@@ -37,6 +37,9 @@ table! { Module "hoard.";
     topkeys "[count]" [Readonly @Keyspace @Dangerous]
         "1.0.0" "Returns the largest and the most used keys" complexity "O(n) in the number of all keys"
         tips nondeterministic_output request_policy:all_shards;
+    sample "count" [Readonly @Keyspace @Dangerous]
+        "1.0.0" "Returns random keys with their sizes" complexity "O(n) in the count"
+        tips nondeterministic_output request_policy:all_shards;
     export "BEGIN [VERSION version] [SKIP]|PLAN|PARTITION id|NEXT" [Admin NoScript NoMulti]
         "1.0.0" "Returns an RDB file or a backup, piece by piece"
         complexity "O(n) in the number of all keys" tips nondeterministic_output;
@@ -68,6 +71,16 @@ fn topkeys(request: Request<'_>) -> Parsed<'_> {
             keyspace(KeyspaceCommand::TopKeys { count })
         }
         Ok(_) | Err(_) => Err(CommandError::Syntax),
+    }
+}
+
+fn sample(request: Request<'_>) -> Parsed<'_> {
+    let count = number::integer(request.word(1)).ok_or(CommandError::NotAnInteger)?;
+    match u32::try_from(count) {
+        Ok(count @ ..=KeyspaceCommand::SAMPLE_COUNT_MAX) => {
+            keyspace(KeyspaceCommand::Sample { count })
+        }
+        Ok(_) | Err(_) => Err(CommandError::Argument("count must be from 0 to 20000")),
     }
 }
 

@@ -27,7 +27,7 @@ const CLAIM_COUNT_MAX: u64 = i64::MAX as u64 / 16;
 const INFO_COUNT_DEFAULT: u64 = 10;
 
 table! { Stream;
-    xreadgroup "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key [key ...] id [id ...]"
+    xreadgroup "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]"
         [Write Blocking] [RO access] "5.0.0" "Delivers new or pending entries to a consumer, or waits for one"
         complexity PER_RETURNED;
     xack "key group id [id ...]" [Write Fast] [RW update] "5.0.0" "Removes entries from the pending ones of a group"

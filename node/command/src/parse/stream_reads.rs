@@ -11,7 +11,7 @@ use super::{
     streams::{id, not_negative, or_unlimited},
     write,
 };
-use crate::{CommandError, CommandSpec, resolve};
+use crate::{CommandError, CommandSpec, number, resolve};
 
 /// The index of the first ID in a request for `XREAD` or `XREADGROUP`. All further words are IDs, too. `None` for
 /// other commands, and if the words before the IDs are invalid.
@@ -44,12 +44,15 @@ pub(super) fn xread(request: Request<'_>) -> Parsed<'_> {
 }
 
 pub(super) fn xreadgroup(request: Request<'_>) -> Parsed<'_> {
-    let StreamsRequest { keys, count, reader, needs_acknowledgement, .. } =
+    let StreamsRequest { keys, count, reader, needs_acknowledgement, idle_ms_min, .. } =
         StreamsRequest::parse(request)?;
     let (group, consumer) =
         reader.ok_or(CommandError::Argument("Missing GROUP option for XREADGROUP"))?;
+    let next = idle_ms_min.map_or(GroupCursor::Undelivered, |idle_ms_min| {
+        GroupCursor::IdleOrUndelivered { idle_ms_min }
+    });
     let cursors = request.options_from(request.len() - keys.len()).map(|word| match word {
-        b">" => Ok(GroupCursor::Undelivered),
+        b">" => Ok(next),
         b"$" => Err(CommandError::Argument(
             "The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by \
              specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result \
@@ -57,13 +60,19 @@ pub(super) fn xreadgroup(request: Request<'_>) -> Parsed<'_> {
         )),
         // Redis represents `>` by the highest ID.
         _ => id(word).map(|id| match id {
-            StreamId::MAX => GroupCursor::Undelivered,
+            StreamId::MAX => next,
             id => GroupCursor::PendingAfter { id },
         }),
     });
     let cursors = cursors.collect::<Result<_, _>>()?;
     let delivery = Delivery { consumer, count, needs_acknowledgement };
     write(Write::MultiKey(MultiKeyWrite::ReadGroups { keys, cursors, group, delivery }))
+}
+
+fn claim_time(word: &[u8]) -> Result<u64, CommandError> {
+    let time = number::integer(word)
+        .ok_or(CommandError::Argument("min-idle-time is not an integer or out of range"))?;
+    u64::try_from(time).or(Err(CommandError::Argument("min-idle-time must be a positive integer")))
 }
 
 /// The words of a request before its IDs.
@@ -73,6 +82,8 @@ pub(super) struct StreamsRequest<'a> {
     /// The names of the group and of the consumer.
     reader: Option<(&'a [u8], &'a [u8])>,
     needs_acknowledgement: bool,
+    /// The time of `CLAIM`.
+    idle_ms_min: Option<u64>,
     keys: Vec<&'a [u8]>,
 }
 
@@ -81,6 +92,7 @@ impl<'a> StreamsRequest<'a> {
         let has_group = request.spec.is_write();
         let (mut timeout, mut count, mut reader, mut needs_acknowledgement) =
             (None, u64::MAX, None, true);
+        let mut idle_ms_min = None;
         let mut words = request.options_from(1);
         loop {
             let word = words.value()?;
@@ -99,6 +111,12 @@ impl<'a> StreamsRequest<'a> {
             } else if is_option(word, "NOACK") {
                 needs_acknowledgement = false;
                 "The NOACK option is only supported by XREADGROUP. You called XREAD instead."
+            } else if is_option(word, "CLAIM") {
+                let time = words.value()?;
+                if has_group {
+                    idle_ms_min = Some(claim_time(time)?);
+                }
+                "The CLAIM option is only supported by XREADGROUP. You called XREAD instead."
             } else {
                 return Err(CommandError::Syntax);
             };
@@ -119,6 +137,7 @@ impl<'a> StreamsRequest<'a> {
             count,
             reader,
             needs_acknowledgement,
+            idle_ms_min,
             keys: words.take(keys_count).collect(),
         })
     }

@@ -167,12 +167,14 @@ fn a_write_to_a_group_is_short_if_it_has_few_entries_to_process() {
         streams(),
         &[
             "XREADGROUP GROUP all c STREAMS {t}x 0",
+            "XREADGROUP GROUP all d CLAIM 0 STREAMS {t}x >",
             "XAUTOCLAIM {t}x all d 0 0 COUNT 50000",
             "XGROUP DELCONSUMER {t}x all c",
         ],
         &[
             "XREADGROUP GROUP g c STREAMS {t}x {t}y > >",
             "XREADGROUP GROUP g c STREAMS {t}x 0",
+            "XREADGROUP GROUP g d CLAIM 0 STREAMS {t}x >",
             "XREADGROUP GROUP all idle STREAMS {t}x 0",
             "XAUTOCLAIM {t}x g d 0 0 COUNT 50000",
             "XGROUP DELCONSUMER {t}x g d",

@@ -1,4 +1,4 @@
-//! Executes `INCREX` and the removals of entries of Redis 8.2, and compares all their effects with those in Redis.
+//! Executes `INCREX`, and the stream commands of Redis 8.2 and 8.4, and compares all their effects with those in Redis.
 
 use scatterhoard_command::{
     Command, encode_error, encode_reply, keys_of_read, keys_of_write, parse,
@@ -69,8 +69,17 @@ fn new_store() -> Store {
 
 #[test]
 fn replies_events_and_watches_are_those_of_redis() {
+    replay(include_str!("redis-8.8.0-writes.txt"));
+}
+
+#[test]
+fn a_read_claims_the_same_entries_as_in_redis() {
+    replay(include_str!("redis-8.8.0-claims.txt"));
+}
+
+fn replay(session: &str) {
     let (mut store, mut protocol) = (new_store(), Protocol::Resp3);
-    for line in include_str!("redis-8.8.0-writes.txt").lines().filter(|it| !it.starts_with('#')) {
+    for line in session.lines().filter(|it| !it.starts_with('#')) {
         match line.split_once(" => ") {
             Some((request, expected)) => {
                 assert_eq!(execute(&mut store, request, protocol), expected, "{request}");
@@ -131,7 +140,7 @@ fn a_write_without_effect_invalidates_nothing() {
 }
 
 #[test]
-fn only_new_steps_need_version_3_and_removals_need_no_memory() {
+fn only_new_steps_need_a_later_version_and_removals_need_no_memory() {
     for (request, version, needs_memory) in [
         ("increx k", Some(3), true),
         ("increx k byfloat 1", Some(3), true),
@@ -143,6 +152,8 @@ fn only_new_steps_need_version_3_and_removals_need_no_memory() {
         ("xadd s delref maxlen 1 * f v", Some(3), true),
         ("xadd s keepref maxlen 1 * f v", None, true),
         ("xadd s acked * f v", None, true),
+        ("xreadgroup group g c claim 5 streams s >", Some(6), false),
+        ("xreadgroup group g c claim 5 streams s 0", None, false),
     ] {
         let needs = |write: &Write<'_>| {
             (write.feature().map(|it| it.version().number()), write.needs_memory())

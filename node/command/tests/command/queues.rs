@@ -79,3 +79,13 @@ fn the_number_of_top_keys_is_limited() {
         refused(&[b"HOARD.TOPKEYS", count.as_bytes()], "ERR syntax error");
     }
 }
+
+#[test]
+fn the_size_of_a_sample_is_limited() {
+    let words: [&[u8]; 2] = [b"HOARD.SAMPLE", b"20000"];
+    let parsed = parse(Args::from(&words), UnixMillis::new(1));
+    assert_eq!(parsed, Ok(Command::Keyspace(KeyspaceCommand::Sample { count: 20_000 })));
+    for count in ["20001", "-1"] {
+        refused(&[b"HOARD.SAMPLE", count.as_bytes()], "ERR count must be from 0 to 20000");
+    }
+}

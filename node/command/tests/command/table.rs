@@ -136,6 +136,7 @@ fn entries_are_those_of_redis() {
             "hoard.restore",
             "hoard.route",
             "hoard.row",
+            "hoard.sample",
             "hoard.set",
             "hoard.tag",
             "hoard.topkeys",

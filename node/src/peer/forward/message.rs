@@ -5,10 +5,10 @@ use std::borrow::Cow;
 use bytes::{Buf, Bytes, BytesMut};
 use scatterhoard_resp::Protocol;
 use scatterhoard_ring::{Database, Slot};
-use scatterhoard_wire::field::{Field, Reader, Rest};
+use scatterhoard_wire::field::{Field, Optional, Reader, Rest};
 use scatterhoard_wire::layout;
 
-use super::{Replies, version_1};
+use super::{CommandTime, Response, version_1};
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::peer::fence::Fence;
 use crate::peer::foreign::Foreign;
@@ -59,6 +59,8 @@ layout! {
         Redirect { slot: Slot } = 9,
         /// No outcome: the sum of all commands, after the last reply. It needs cluster version 5.
         Lookups { hits: u64, misses: u64 } = 10,
+        /// No outcome: a [`CommandTime`] of the reply before it. It needs cluster version 6.
+        Time { command: Option<u32> as Optional, usec: u64 } = 11,
     }
 
     impl enum ErrorKind {
@@ -132,6 +134,12 @@ impl ForwardResponse {
         }
     }
 
+    /// Adds a time of the last command.
+    pub(crate) fn push_time(&mut self, CommandTime { command, usec, .. }: CommandTime) {
+        ReplyHead { status: Status::Time { command, usec }, reply_bytes: 0 }
+            .write_to(&mut self.bytes);
+    }
+
     /// Adds the hits and misses of all commands.
     pub(crate) fn push_lookups(&mut self, Lookups { hits, misses }: Lookups) {
         ReplyHead { status: Status::Lookups { hits, misses }, reply_bytes: 0 }
@@ -145,19 +153,24 @@ impl ForwardResponse {
     }
 
     /// Decodes the response to this many commands, in either form.
-    pub(super) fn decode(response: &Bytes, count: usize) -> Option<(Replies, Lookups)> {
+    pub(super) fn decode(response: &Bytes, count: usize) -> Option<(Response, Lookups)> {
         let mut lookups = Lookups::NONE;
+        let mut times = Vec::new();
         let (mut input, mut replies) = (Reader::from(response), Vec::with_capacity(count));
         while !input.is_empty() {
             let ReplyHead { status, reply_bytes } = ReplyHead::read_from(&mut input)?;
             let reply = input.read(reply_bytes as usize)?;
             match status {
                 Status::Lookups { hits, misses } => lookups = Lookups { hits, misses },
+                Status::Time { command, usec } => {
+                    let request = u32::try_from(replies.len().checked_sub(1)?).ok()?;
+                    times.push(CommandTime { request, command, usec });
+                }
                 _ => replies.push((status.outcome(reply)?, response.slice_ref(reply))),
             }
         }
         replies.resize(count, (Outcome::NotDone, Bytes::new()));
-        Some((replies, lookups))
+        Some((Response { replies, times }, lookups))
     }
 }
 
@@ -186,7 +199,7 @@ impl Status {
             Self::NotDone => Outcome::NotDone,
             Self::Cancelled => Outcome::Cancelled,
             Self::InDoubt => Outcome::InDoubt,
-            Self::Lookups { .. } => return None,
+            Self::Lookups { .. } | Self::Time { .. } => return None,
         })
     }
 }
@@ -208,7 +221,7 @@ mod tests {
         for text in [&b"-HOARD.REDIRECT 1\r\n"[..], b"-CLUSTERDOWN x\r\n", b"-INDOUBT x\r\n"] {
             let decoded = ForwardResponse::decode(&encode(OutcomeForm::Typed, ERROR, text), 2);
             assert_eq!(
-                decoded.unwrap().0,
+                decoded.unwrap().0.replies,
                 [(ERROR, text.into()), (Outcome::NotDone, Bytes::new())]
             );
         }
@@ -231,7 +244,7 @@ mod tests {
             ] {
                 let encoded = encode(form, outcome, reply);
                 assert_eq!(
-                    ForwardResponse::decode(&encoded, 1).unwrap().0[0].0,
+                    ForwardResponse::decode(&encoded, 1).unwrap().0.replies[0].0,
                     outcome,
                     "{form:?}"
                 );

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use scatterhoard_recorded::{Transcript, assert_all_occur};
 use scatterhoard_ring::Slot;
 
+use super::CommandTime;
 use super::message::{ForwardResponse, OutcomeForm};
 use crate::outcome::ErrorKind::*;
 use crate::outcome::Outcome::{self, Cancelled, Done, NotCommitted, NotDone, Redirect};
@@ -18,7 +19,8 @@ fn messages_are_those_of_0_1_1() {
         response.push(*outcome, &mut reply.clone(), reply.len());
         response.into_parts().concat()
     };
-    let decode = |bytes: &[u8]| ForwardResponse::decode(&Bytes::copy_from_slice(bytes), 1)?.0.pop();
+    let decode =
+        |bytes: &[u8]| ForwardResponse::decode(&Bytes::copy_from_slice(bytes), 1)?.0.replies.pop();
     let errors = [
         Other,
         WrongType,
@@ -58,10 +60,24 @@ fn hits_and_misses_are_those_of_0_1_4() {
         response.into_parts().concat()
     };
     let decode = |bytes: &[u8]| {
-        let (replies, lookups) = ForwardResponse::decode(&Bytes::copy_from_slice(bytes), 2)?;
-        assert_eq!(replies, [(Done(Null), "_\r\n".into()), (NotDone, Bytes::new())]);
+        let (response, lookups) = ForwardResponse::decode(&Bytes::copy_from_slice(bytes), 2)?;
+        assert_eq!(response.replies, [(Done(Null), "_\r\n".into()), (NotDone, Bytes::new())]);
         Some(lookups)
     };
     let lookups = [Lookups { hits: 3, misses: 1 }];
     Transcript::open("0.1.4/outcomes.txt").check_each("hits and misses", &lookups, encode, decode);
+}
+
+#[test]
+fn times_of_commands_are_those_of_0_1_5() {
+    let encode = |time: &CommandTime| {
+        let mut response = ForwardResponse::new(OutcomeForm::Typed);
+        response.push(Done(Null), &mut "_\r\n".into(), 3);
+        response.push_time(*time);
+        response.into_parts().concat()
+    };
+    let decode =
+        |bytes: &[u8]| ForwardResponse::decode(&Bytes::copy_from_slice(bytes), 1)?.0.times.pop();
+    let times = [None, Some(2)].map(|command| CommandTime { request: 0, command, usec: 70_000 });
+    Transcript::open("0.1.5/outcomes.txt").check_each("times", &times, encode, decode);
 }

@@ -161,7 +161,12 @@ impl Blocking<'_> {
                 Some(Turn::Ready) => Next::Attempt,
                 None if must_end => Next::Attempt,
                 Some(Turn::Wait) if must_end => Next::End(UnblockMode::Timeout),
-                Some(Turn::Wait) => self.wait(&mut blocked, seen, RENEWAL_INTERVAL, deadline).await,
+                Some(Turn::Wait) => {
+                    match self.wait(&mut blocked, seen, self.renewal_interval(), deadline).await {
+                        Next::Renew if Box::pin(self.has_idle_entry()).await => Next::Attempt,
+                        next => next,
+                    }
+                }
                 None => self.wait(&mut blocked, seen, RETRY_INTERVAL, deadline).await,
             };
             match next {

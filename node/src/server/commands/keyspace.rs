@@ -13,6 +13,7 @@ mod query;
 mod queues;
 #[cfg(test)]
 mod recorded;
+mod sample;
 mod scan;
 
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use bytes::Bytes;
 use scatterhoard_command::{Invalidate, KeyspaceCommand};
 use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_resp::{Encoder, Protocol};
-use scatterhoard_ring::{Database, DatabaseSlot, Slot, SlotRange};
+use scatterhoard_ring::{Database, DatabaseSlot, Feature, Slot, SlotRange};
 use scatterhoard_store::{Cursor, Store, UnixMillis, ValueType};
 use tokio::time::Instant;
 
@@ -31,6 +32,7 @@ pub(crate) use self::inspect::count_tagged;
 use self::inspect::{Fields, TopKeys, put_fields, put_top_keys};
 use self::message::PartitionRequest;
 use self::queues::put_queues;
+use self::sample::{Sample, Share};
 use crate::admin::context::DatabaseChoice;
 use crate::clock::WallClock as _;
 use crate::invalidation::write_guard::WriteGuard;
@@ -67,6 +69,8 @@ enum KeyspaceRequest {
     Inspect { key: Bytes },
     /// Returns this number of the largest and of the most used keys.
     TopKeys { count: u32 },
+    /// Returns random keys.
+    Sample(Share),
     /// Returns the number of values with a tag.
     CountTagged { tag: Bytes },
     /// A flush or an invalidation of only these slots. The others have had it, before they were merged with these.
@@ -112,6 +116,7 @@ impl KeyspaceRequest {
             | Self::Queues { .. }
             | Self::Inspect { .. }
             | Self::CountTagged { .. }
+            | Self::Sample(_)
             | Self::TopKeys { .. } => false,
             Self::Flush | Self::Invalidate(_) | Self::Limited { .. } => true,
         }
@@ -134,6 +139,7 @@ enum KeyspaceReply {
     Queues(QueueStatistics),
     Fields(Fields),
     TopKeys(TopKeys),
+    Sample(Sample),
 }
 
 impl KeyspaceReply {
@@ -162,6 +168,8 @@ enum KeyspaceError {
     Reshaped,
     /// The partitions that this node leads have changed since the scan began.
     Moved,
+    /// Other nodes may not know the request.
+    NeedsUpgrade(Feature),
 }
 
 /// Serves the command of a client of this port, or of the HTTP interface, and appends the reply.
@@ -251,6 +259,7 @@ fn put_keyspace_error(
         | KeyspaceError::Reshaped
         | KeyspaceError::OtherLeader => (ErrorReply::ClusterDown, ErrorCode::ClusterDown),
         KeyspaceError::Moved => (ErrorReply::ScanOutdated, ErrorCode::Err),
+        KeyspaceError::NeedsUpgrade(it) => (ErrorReply::NeedsUpgrade(it), ErrorCode::Upgrade),
         KeyspaceError::TooFewReplicas => (ErrorReply::TooFewReplicas, ErrorCode::NoReplicas),
         KeyspaceError::DisksBehind => {
             (ErrorReply::Disk(DiskProblem::Behind), ErrorCode::from_text("MISCONF"))
@@ -315,6 +324,7 @@ impl KeyspaceClient {
             KeyspaceCommand::TopKeys { count } => {
                 put_top_keys(reply, &self.top_keys(*count).await?)
             }
+            KeyspaceCommand::Sample { count } => self.put_sample(*count, reply).await?,
         }
         Ok(())
     }

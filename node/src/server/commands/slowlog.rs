@@ -1,28 +1,49 @@
 //! `SLOWLOG` and `LATENCY`: reports about slow commands.
+//!
+//! The slow log names the commands that took time, and not those that waited for them. Commands that were answered at once
+//! share the time of their batch. Of those that waited, the leader has timed the ones that can be long; the others count as 0.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
 use scatterhoard_command::{LatencyCommand, SlowLogCommand, resolve, slow_log_words};
 use scatterhoard_resp::{Decoded, Decoder, Encoder};
+use scatterhoard_ring::Feature;
 
 use super::ConnectionState;
 use crate::clock::WallClock as _;
 use crate::config::Config;
 use crate::server::context::ServerContext;
+use crate::server::dispatch::batch;
 use crate::stats::{CommandCount, LatencyEvents, SlowCommand, bucket_usec_max};
 
-/// Commands in the request buffer that were slow, and are not in the log yet.
-pub(super) struct SlowRequests {
-    pub(super) range: Range<usize>,
-    /// The average time of each.
-    pub(super) duration: Duration,
+/// The slow commands of a connection that are not in the log yet.
+#[derive(Default)]
+pub(crate) struct Unlogged {
+    /// True if a command of the current batch may have waited for other clients or nodes.
+    pub(crate) has_waited: bool,
+    /// Commands that were timed alone, in their order.
+    pub(crate) timed: VecDeque<batch::SlowCommand>,
+    /// Positions in the request buffer, with the average time of the commands there.
+    batches: Vec<(Range<usize>, Duration)>,
 }
 
 impl ConnectionState {
+    /// Records that the commands of the current batch took this time on average, with their waits.
+    #[cold]
+    pub(super) fn record_slow_batch(&mut self, each: Duration) {
+        let shared = &self.core.shared;
+        let is_unknown = self.slow.has_waited && shared.allows(Feature::CommandTimes);
+        let each = if is_unknown { Duration::ZERO } else { each };
+        if shared.settings.is_slow(each) {
+            self.slow.batches.push((self.requests.clone(), each));
+        }
+    }
+
     /// Adds the slow commands to the log. Must be called before the request buffer changes.
     pub(crate) fn log_slow_commands(&mut self, buffer: &[u8]) {
-        if !self.slow_requests.is_empty() {
+        if !self.slow.batches.is_empty() || !self.slow.timed.is_empty() {
             self.add_to_slow_log(buffer);
         }
     }
@@ -30,23 +51,31 @@ impl ConnectionState {
     /// Decodes the requests again, so that fast commands need not keep their words.
     #[cold]
     fn add_to_slow_log(&mut self, buffer: &[u8]) {
-        let count_max =
-            self.core.shared.settings.slow_count_max().min(Config::SLOW_LOG_COUNT_MAX) as usize;
-        let (at, addr, client_name) =
-            (self.core.shared.wall.now(), self.client.addr, self.client.details().name);
-        for SlowRequests { range, duration } in std::mem::take(&mut self.slow_requests) {
+        let shared = &self.core.shared;
+        let count_max = shared.settings.slow_count_max().min(Config::SLOW_LOG_COUNT_MAX) as usize;
+        let at = shared.wall.now();
+        let client_name = self.client.details().name;
+        let mut timed = std::mem::take(&mut self.slow.timed);
+        let batches = std::mem::take(&mut self.slow.batches);
+        let add = |batch::SlowCommand { words, duration }| {
+            let client_name = client_name.clone();
+            let entry =
+                SlowCommand { id: 0, at, duration, words, addr: self.client.addr, client_name };
+            shared.stats.slow_log.add(entry, count_max);
+        };
+        for (range, duration) in batches {
             let mut decoder = Decoder::new(self.limits());
             let mut rest = buffer.get(range).unwrap_or_default();
             while let Ok(Decoded::Request(request)) = decoder.decode(rest) {
                 if let Ok(spec) = resolve(request.args()) {
-                    let (words, client_name) =
-                        (slow_log_words(spec, request.args()), client_name.clone());
-                    let entry = SlowCommand { id: 0, at, duration, words, addr, client_name };
-                    self.core.shared.stats.slow_log.add(entry, count_max);
+                    let words = slow_log_words(spec, request.args());
+                    let own = timed.pop_front_if(|it| it.words == words);
+                    add(own.unwrap_or(batch::SlowCommand { words, duration }));
                 }
                 rest = &rest[request.bytes_consumed()..];
             }
         }
+        timed.into_iter().for_each(add);
     }
 
     pub(super) fn serve_latency(&self, command: LatencyCommand<'_>, reply: &mut Encoder<'_>) {

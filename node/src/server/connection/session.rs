@@ -5,6 +5,7 @@ mod blocking;
 mod input;
 mod output;
 mod recheck;
+mod start;
 mod sync;
 mod transactions;
 mod waits;
@@ -346,6 +347,7 @@ impl Session {
     /// Serves a command while the batch is empty.
     async fn serve_alone(&mut self, args: Args<'_>, command: Command<'_>) -> NextAction {
         self.control.publish_command();
+        self.wait_for_start(&command).await;
         let before = self.out.len();
         let next = match command {
             // It has waited for the earlier commands.
@@ -424,6 +426,7 @@ impl Session {
             if self.batch.has_to_wait() {
                 self.control.publish_command();
             }
+            self.control.slow.has_waited |= self.batch.may_be_delayed();
             if self.batch.has_to_wait() && self.update_share().is_err() {
                 // Takes effect as soon as the batch waits.
                 self.control.client().killed.cancel();
@@ -432,6 +435,9 @@ impl Session {
                 let before = self.out.len();
                 let is_finished = self.batch.finish(buffer, &mut self.out).await;
                 self.drop_suppressed(before);
+                if !self.batch.slow_commands.is_empty() {
+                    self.control.slow.timed.extend(std::mem::take(&mut self.batch.slow_commands));
+                }
                 if is_finished {
                     return;
                 }

@@ -16,6 +16,7 @@ mod prefetch;
 mod remote;
 mod retry;
 mod split;
+mod times;
 mod uncommitted;
 
 use std::collections::VecDeque;
@@ -33,6 +34,7 @@ use self::near_reads::NearRead;
 pub(crate) use self::prefetch::prefetch_for_clients;
 use self::retry::Backlog;
 use self::split::Piece;
+pub(crate) use self::times::SlowCommand;
 use super::plan::{Plan, plan_request};
 use crate::config::AnyKeyOrder;
 use crate::invalidation::tracking::TrackingId;
@@ -40,6 +42,7 @@ use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::partition::routing_table::RoutingTable;
+use crate::peer::forward::CommandTime;
 use crate::server::context::ServerContext;
 use crate::server::errors::ErrorReply;
 use crate::server::execute::job_request::{JobRequest, Request};
@@ -174,6 +177,10 @@ pub(crate) struct Batch {
     /// Timeout of the writes. Created at the first write.
     timer: Option<Pin<Box<Sleep>>>,
     backlog: Option<Box<Backlog>>,
+    /// Those of the parts, between their execution and their replies.
+    times: Vec<CommandTime>,
+    /// For the session to take.
+    pub(crate) slow_commands: Vec<SlowCommand>,
     /// The kind of the last reply.
     pub(super) last_kind: ReplyKind,
 }
@@ -203,6 +210,8 @@ impl Batch {
             has_long_replies: false,
             timer: None,
             backlog: None,
+            times: Vec::new(),
+            slow_commands: Vec::new(),
             last_kind: ReplyKind::Value,
         }
     }
@@ -270,6 +279,11 @@ impl Batch {
     /// Returns true if it is already known that the batch has to wait.
     pub(crate) fn has_to_wait(&self) -> bool {
         self.must_wait
+    }
+
+    /// Returns true if its end may depend on other clients or nodes.
+    pub(crate) fn may_be_delayed(&self) -> bool {
+        self.must_wait || self.holds.is_pending()
     }
 
     /// Adds a command. `position` is its place in the session's buffer.

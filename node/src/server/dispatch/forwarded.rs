@@ -21,7 +21,7 @@ use crate::invalidation::tracking::relay;
 use crate::origin::Origin;
 use crate::outcome::Outcome;
 use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse, OutcomeForm};
-use crate::peer::forward::{REPLIES_BYTES_MAX, Senders, deadline_after};
+use crate::peer::forward::{CommandTime, REPLIES_BYTES_MAX, Senders, deadline_after};
 use crate::server::context::ServerContext;
 use crate::server::execute::job_request::{JobRequest, Request};
 use crate::server::forward::continued;
@@ -220,15 +220,21 @@ impl ForwardedReplies {
 
     async fn finish(&mut self, batch: &mut Batch) {
         let (mut replies, mut outcomes) = (Vec::new(), Vec::new());
-        batch
+        let mut times = batch
             .finish_for_peer(&mut replies, |outcome, length| outcomes.push((outcome, length)))
             .await;
+        times.retain(|_| batch.round.core.shared.allows(Feature::CommandTimes));
         let mut replies = Bytes::from(replies);
         self.response.reserve(outcomes.len(), replies.len());
-        for (outcome, length) in outcomes {
+        for (request, (outcome, length)) in (0..).zip(outcomes) {
             self.refused |= matches!(outcome, Outcome::NotDone);
             self.has_failed |= !matches!(outcome, Outcome::Done(_) | Outcome::Redirect(_));
             self.response.push(outcome, &mut replies, length);
+            if !times.is_empty() {
+                CommandTime::of_request(&times, request)
+                    .iter()
+                    .for_each(|&it| self.response.push_time(it));
+            }
         }
         batch.begin();
     }

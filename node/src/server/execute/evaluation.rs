@@ -35,7 +35,7 @@ use crate::partition::admission::Admitted;
 use crate::partition::draft::{Draft, DraftSize};
 use crate::partition::job::{Job, Place, Progress, Writes};
 use crate::partition::{Partition, PendingWrite, Source};
-use crate::peer::forward::version_1;
+use crate::peer::forward::{CommandTime, version_1};
 use crate::server::buffer::BudgetShare;
 use crate::server::context::ServerContext;
 use crate::server::errors::{ErrorReply, put_error_reply};
@@ -71,11 +71,17 @@ const RECORDED_READ_BYTES_MAX: usize = 64;
 const BUFFER_BYTES: usize = 1024;
 
 /// The results of a job that was submitted.
-pub(crate) struct PendingResults(oneshot::Receiver<Vec<CommandResult>>);
+pub(crate) struct PendingResults(oneshot::Receiver<JobResults>);
+
+/// The results of the first requests of a job. The others were not executed.
+pub(crate) struct JobResults {
+    pub(crate) results: Vec<CommandResult>,
+    pub(crate) times: Vec<CommandTime>,
+}
 
 impl PendingResults {
-    /// The results of the first requests, after the job's [`PendingWrite`] has succeeded. The others were not executed.
-    pub(crate) fn take(mut self) -> Option<Vec<CommandResult>> {
+    /// The results, after the job's [`PendingWrite`] has succeeded.
+    pub(crate) fn take(mut self) -> Option<JobResults> {
         self.0.try_recv().ok()
     }
 }
@@ -94,6 +100,7 @@ pub(crate) fn submit(
         partition: Arc::clone(partition),
         caller: round.context.clone(),
         results: Vec::with_capacity(sequence.len()),
+        times: Vec::new(),
         buffer: Vec::new(),
         sequence,
         sender,
@@ -117,7 +124,8 @@ struct Evaluation {
     buffer: Vec<u8>,
     /// The results of the first requests.
     results: Vec<CommandResult>,
-    sender: oneshot::Sender<Vec<CommandResult>>,
+    times: Vec<CommandTime>,
+    sender: oneshot::Sender<JobResults>,
     /// They are published after the commit.
     messages: Vec<Message>,
     /// For each request with a slot: the number of its commands with keys. They are counted after the commit.
@@ -175,7 +183,9 @@ impl Evaluation {
         let Evaluator { slot, commands_count, may_span_slots, messages, messages_bytes, .. } =
             evaluator;
         let lookups = evaluator.lookups;
-        self.has_tracked_keys |= evaluator.has_tracked_keys;
+        let has_tracked_keys = evaluator.has_tracked_keys;
+        self.times.extend(evaluator.times);
+        self.has_tracked_keys |= has_tracked_keys;
         let (kind, held_bytes) = (result?, self.held_bytes + reply.len() + messages_bytes);
         self.share.resize(held_bytes).or(Err(Abort::ReplyTooBig))?;
         self.held_bytes = held_bytes;
@@ -204,7 +214,8 @@ impl Evaluation {
         term: u64,
         place: Place,
     ) -> Progress {
-        let background_start = (place == Place::Background).then(Instant::now);
+        let mut request_start = Instant::now();
+        let background_start = (place == Place::Background).then_some(request_start);
         for element in sequence.iter().skip(self.results.len()) {
             let index = self.results.len();
             if index.is_multiple_of(PREFETCH_KEYS_MAX) && index + 1 < sequence.len() {
@@ -213,8 +224,12 @@ impl Evaluation {
             // Such a command is repeated outside of this job, where it has its own limits.
             let may_end_job = !self.results.is_empty() && element.plain_effect().is_some();
             let start = draft.size();
+            let times_count = self.times.len();
             let result = self.evaluate_next(&element, draft, (term, place), may_end_job);
             let is_aborted = result.is_err();
+            if is_aborted {
+                self.times.truncate(times_count);
+            }
             let own = match (result.inspect_err(|_| draft.roll_back(start)), place) {
                 (Ok(own), _) => own,
                 (Err(_), _) if may_end_job => break,
@@ -235,12 +250,18 @@ impl Evaluation {
                 (Err(abort), _) => abort.result(),
             };
             self.results.push(own);
+            let end = Instant::now();
+            // As in Redis, a transaction is logged by its commands, unless it is stopped.
+            if is_aborted || !element.is_transaction() {
+                self.times.extend(CommandTime::new(index, None, end - request_start));
+            }
+            request_start = end;
             let DraftSize { bytes, weight, copied_bytes, long_bytes, .. } = draft.size();
             if is_aborted
                 || self.held_bytes.max(bytes) >= JOB_BYTES_MAX
                 || weight >= EFFECTS_WEIGHT_MAX / 4
                 || copied_bytes + long_bytes >= COPIES_EXTRA_BYTES
-                || background_start.is_some_and(|start| start.elapsed() >= JOB_TIME_MAX)
+                || background_start.is_some_and(|start| end - start >= JOB_TIME_MAX)
             {
                 break;
             }
@@ -295,7 +316,7 @@ impl Job for Evaluation {
         }
         self.caller.count_lookups(&self.core.shared.stats, self.lookups);
         // A session that has ended does not need its results.
-        let _ignored = self.sender.send(self.results);
+        let _ignored = self.sender.send(JobResults { results: self.results, times: self.times });
     }
 }
 
@@ -372,6 +393,9 @@ struct Evaluator<'e> {
     /// The calls of scripts. Monitors get them only if the request is not aborted, because it may run again.
     monitor_lines: Vec<u8>,
     forwarded: Option<RequestId>,
+    /// The position of the request in its job, and the times of the commands of a transaction.
+    position: usize,
+    times: Vec<CommandTime>,
 }
 
 impl<'e> Evaluator<'e> {
@@ -410,6 +434,8 @@ impl<'e> Evaluator<'e> {
             messages_bytes: 0,
             monitor_lines: Vec::new(),
             forwarded: job.caller.peer.as_ref().map(|peer| peer.fence.request),
+            position: job.results.len(),
+            times: Vec::new(),
         }
     }
 
@@ -517,6 +543,10 @@ impl<'e> Evaluator<'e> {
     }
 
     fn check_time(&self) -> Result<(), Abort> {
+        self.check_time_at(Instant::now())
+    }
+
+    fn check_time_at(&self, now: Instant) -> Result<(), Abort> {
         if self.place == Place::Background {
             if self.partition.background.is_killed() {
                 return Err(Abort::Killed);
@@ -525,7 +555,7 @@ impl<'e> Evaluator<'e> {
                 return Err(Abort::NotDone);
             }
         }
-        let (now, shared) = (Instant::now(), &self.core.shared);
+        let shared = &self.core.shared;
         let postponed =
             || shared.standstills.postpone(self.deadline, shared.config.script_timeout, now);
         if now >= self.deadline && (self.place != Place::Background || now >= postponed()) {

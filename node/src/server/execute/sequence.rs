@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use scatterhoard_command::{AtomicCommand, Command};
 
-use super::job_request::JobRequest;
+use super::job_request::{Body, JobRequest};
 use crate::invalidation::tracking::TrackingId;
 use crate::partition::admission::{Admitted, AdmittedSteps};
 use crate::partition::job::Writes;
@@ -90,6 +90,10 @@ impl Sequence {
 }
 
 impl Element<'_> {
+    pub(super) fn is_transaction(&self) -> bool {
+        matches!(self, Self::Item(item) if matches!(item.request.body, Body::Transaction { .. }))
+    }
+
     /// The effect of a command that is no script or transaction.
     pub(crate) fn plain_effect(&self) -> Option<Effect> {
         let Self::Item(item) = self else { return Some(Effect::Writes) };

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::Pipeline;
 use crate::outcome::Outcome;
 use crate::partition::weight;
-use crate::peer::forward::{Replies, Senders, all_with};
+use crate::peer::forward::{CommandTime, Response, Senders};
 use crate::server::context::ServerContext;
 use crate::server::request::Effect;
 
@@ -47,7 +47,7 @@ struct OpenRequest {
     first_deadline: Instant,
     deadline: Instant,
     /// The sessions in order, with their numbers of commands.
-    sessions: Vec<(usize, oneshot::Sender<Replies>)>,
+    sessions: Vec<(usize, oneshot::Sender<Response>)>,
 }
 
 /// Returns true if a command cannot delay those of other clients.
@@ -69,11 +69,11 @@ pub(crate) fn is_short(command: &Command<'_>) -> bool {
 
 /// Returns true if a session with these replies should send its next pipeline alone. A declined read counts as long.
 /// `None`: it has forwarded nothing.
-pub(crate) fn are_long(replies: &[(NodeId, Replies)]) -> Option<bool> {
-    let all = || replies.iter().flat_map(|(_, replies)| replies);
+pub(crate) fn are_long(responses: &[(NodeId, Response)]) -> Option<bool> {
+    let all = || responses.iter().flat_map(|(_, response)| &response.replies);
     let is_declined = all().any(|(outcome, _)| *outcome == Outcome::NotDone);
     let bytes = all().map(|(_, reply)| reply.len()).sum::<usize>();
-    (!replies.is_empty()).then_some(is_declined || bytes > PIPELINE_BYTES_MAX)
+    (!responses.is_empty()).then_some(is_declined || bytes > PIPELINE_BYTES_MAX)
 }
 
 /// As [`super::send`], after the sessions that are ready now have run. All commands must be [short](is_short), and have the
@@ -82,7 +82,7 @@ pub(crate) fn send(
     core: &Arc<ServerContext>,
     pipeline: Pipeline,
     deadline: Instant,
-) -> impl Future<Output = Replies> + Send + use<> {
+) -> impl Future<Output = Response> + Send + use<> {
     let (count, first @ (_, effect)) = (pipeline.commands.len(), pipeline.commands[0]);
     let (class, (sender, replies)) =
         ((pipeline.node, first, pipeline.protocol), oneshot::channel());
@@ -109,7 +109,7 @@ pub(crate) fn send(
     }
     drop(open);
     let lost = if effect == Effect::Reads { Outcome::NotDone } else { Outcome::InDoubt };
-    async move { replies.await.unwrap_or_else(|_| all_with(lost, count)) }
+    async move { replies.await.unwrap_or_else(|_| Response::all_with(lost, count)) }
 }
 
 impl OpenRequest {
@@ -129,14 +129,20 @@ async fn send_first(core: Arc<ServerContext>) {
             session.closed().await;
         }
     };
-    let replies = tokio::select! {
+    let Response { replies, times } = tokio::select! {
         biased;
-        replies = sent => replies,
+        response = sent => response,
         () = all_gone => return,
     };
     let mut replies = replies.into_iter();
+    let mut first = 0;
     for (count, session) in sessions {
+        let own = first..first + count as u32;
+        let times = times.iter().filter(|it| own.contains(&it.request));
+        let times = times.map(|&it| CommandTime { request: it.request - first, ..it }).collect();
+        first = own.end;
         // A session that has ended does not need its replies.
-        let _ignored = session.send(replies.by_ref().take(count).collect());
+        let _ignored =
+            session.send(Response { replies: replies.by_ref().take(count).collect(), times });
     }
 }

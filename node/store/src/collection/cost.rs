@@ -7,7 +7,7 @@ use crate::offload::work::Cost;
 use crate::table::item::{Item, ValueKind};
 
 /// To compare an element of a list is about this many times faster than to remove it.
-pub(super) const SEARCH_SPEEDUP: usize = 8;
+pub(crate) const SEARCH_SPEEDUP: usize = 8;
 
 /// The part of a collection that a write may process, in addition to its arguments.
 #[derive(Clone, Copy)]
@@ -64,7 +64,9 @@ impl Cost<'_, '_> {
             Self::Part(extent) => extent,
             Self::Named { count, .. } => Extent::Returned(count as u64),
             Self::PoppedElement => Extent::Returned(1),
-            Self::Popped(count) | Self::Undelivered { count, .. } => Extent::Returned(count),
+            Self::Popped(count)
+            | Self::Undelivered { count, .. }
+            | Self::IdleOrUndelivered { count, .. } => Extent::Returned(count),
             Self::RemovedRange(_)
             | Self::DeletedEntries(_)
             | Self::TrimmedEntries(..)
@@ -99,6 +101,9 @@ impl Cost<'_, '_> {
                 let undelivered = Collection::new(item, seed).count_undelivered(group).unwrap_or(0);
                 Extent::Returned(count.min(undelivered as u64))
             }
+            (Self::IdleOrUndelivered { group, count }, ValueKind::Stream) => Extent::Returned(
+                Collection::new(item, seed).count_claiming_work(group, count) as u64,
+            ),
             (Self::DeletedEntries(count), ValueKind::Stream) => {
                 Extent::Removed(Collection::new(item, seed).count_deletion_work(count) as u64)
             }

@@ -175,6 +175,10 @@ impl<'s> Reader<'s> {
             GroupWrite::Read { cursor, delivery } => {
                 let available = match cursor {
                     GroupCursor::Undelivered => stream.count_undelivered(group).unwrap_or(0),
+                    GroupCursor::IdleOrUndelivered { .. } => {
+                        let count = stream.count_claiming_work(group, delivery.count);
+                        return Some(elements_bytes(item, count));
+                    }
                     GroupCursor::PendingAfter { .. } => {
                         stream.count_owned(group, delivery.consumer)
                     }

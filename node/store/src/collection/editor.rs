@@ -209,9 +209,10 @@ impl Writer<'_> {
             return Err(OpError::WrongType);
         }
         let Self { seed, stamp, value_bytes_max, limits, counting, .. } = *self;
+        let nonce = self.nonce_of_use(key_slot.hash);
         let (events, mut outcome) = (&mut *self.events, EditOutcome::default());
         let (result, is_empty) = self.table.modify(at, |item| {
-            item.set_access(counting.touched(item.access(), key_slot.hash, stamp));
+            item.set_access(counting.touched(item.access(), nonce, stamp));
             let result = edit(&mut Editor {
                 item,
                 seed,

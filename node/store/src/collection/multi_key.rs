@@ -1,5 +1,7 @@
 //! Writes to several collections.
 
+use scatterhoard_ring::Feature;
+
 use super::Collection;
 use super::combine::DerivedTexts;
 use super::cost::Extent;
@@ -60,6 +62,14 @@ impl<'a> MultiKeyWrite<'a> {
                 write_description! {
                     keys: All(keys), value: Examined, memory: NotNeeded,
                     changed: UnlessEmpty, events: Own, cost: Undelivered { group, count: delivery.count }, version: First,
+                }
+            }
+            Self::ReadGroups { keys, cursors, group, delivery }
+                if cursors.iter().any(|it| it.idle_ms_min().is_some()) =>
+            {
+                write_description! {
+                    keys: All(keys), value: Examined, memory: NotNeeded, changed: UnlessEmpty, events: Own,
+                    cost: IdleOrUndelivered { group, count: delivery.count }, version: Needs(Feature::ClaimingReads),
                 }
             }
             Self::ReadGroups { keys, delivery, .. } => write_description! {

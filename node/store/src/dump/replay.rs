@@ -135,6 +135,7 @@ impl ReplayTable {
             limits: Limits::Raised,
             draws_count: None,
             touches: true,
+            uses: None,
             counting: Counting::Frequency,
             sampler: None,
             compression: None,
@@ -158,6 +159,7 @@ impl ReplayTable {
     fn with_writer<T>(&mut self, stamp: UnixMillis, run: impl FnOnce(&mut Writer<'_>) -> T) -> T {
         let entry_version = EntryVersion::V2;
         let scope = EntryScope {
+            step_number: 0,
             entry_version,
             index: 1,
             stamp,

@@ -99,6 +99,6 @@ impl Store {
 
     fn unlogged_scope(&mut self, now: UnixMillis, version: EntryVersion) -> EntryScope {
         let scope = self.scope_at(self.applied_index, now, version);
-        self.begin_entry(EntryScope { is_logged: false, ..scope })
+        self.begin_entry(EntryScope { is_logged: false, step_number: scope.version, ..scope })
     }
 }

@@ -86,6 +86,8 @@ pub(crate) struct Removals {
     bulk: VecDeque<BulkRemoval>,
     /// Number of all evicted keys, including those that are no longer recorded.
     pub(crate) evicted_count: u64,
+    /// The part of them that the node has not counted yet.
+    pub(crate) new_evictions_count: u64,
     /// The budget that the current run of active expiry has spent on the fields of hashes.
     pub(crate) fields_cost: usize,
     /// Events for keyspace notifications. They are here because active expiry records both.
@@ -101,7 +103,10 @@ struct BulkRemoval {
 
 impl Removals {
     pub(crate) fn add(&mut self, hash: KeyHash, Removal { time, cause }: Removal) {
-        self.evicted_count += u64::from(cause == RemovalCause::Evicted);
+        if cause == RemovalCause::Evicted {
+            self.evicted_count += 1;
+            self.new_evictions_count += 1;
+        }
         if self.keys.len() == KEYS_COUNT_MAX {
             self.keys.pop_front();
         }

@@ -104,7 +104,7 @@ impl Reader<'_> {
     /// The fields of a string after a write to it, without its key and its value.
     fn parts_after<'i>(&self, key: &[u8], before: Option<&'i Item>) -> ItemParts<'i> {
         let touched = |item: &Item| {
-            self.counting.touched(item.access(), KeyHash::new(key, self.seed), self.now)
+            self.counting.touched(item.access(), KeyHash::new(key, self.seed).0, self.now)
         };
         ItemParts {
             key: b"",

@@ -217,6 +217,7 @@ impl DetachedKeys {
             limits: Limits::Raised,
             draws_count,
             touches: true,
+            uses: None,
             counting: Counting::Frequency,
             sampler: None,
             compression: None,

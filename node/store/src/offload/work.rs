@@ -83,6 +83,11 @@ pub(crate) enum Cost<'r, 'a> {
         group: &'a [u8],
         count: u64,
     },
+    /// The same, but it searches all pending entries of the group first, and may return those.
+    IdleOrUndelivered {
+        group: &'a [u8],
+        count: u64,
+    },
     /// It looks for this many entries of a stream, which are in its arguments, in each group.
     DeletedEntries(usize),
     /// It looks for the entries that it trims in each group.
@@ -159,6 +164,7 @@ impl Write<'_> {
             | Cost::Popped(_)
             | Cost::Part(_)
             | Cost::RemovedRange(_)
+            | Cost::IdleOrUndelivered { .. }
             | Cost::Undelivered { .. }
             | Cost::DeletedEntries(_)
             | Cost::TrimmedEntries(..)
@@ -256,6 +262,7 @@ impl Write<'_> {
             | Cost::Popped(_)
             | Cost::Part(_)
             | Cost::RemovedRange(_)
+            | Cost::IdleOrUndelivered { .. }
             | Cost::Undelivered { .. }
             | Cost::TrimmedEntries(..)
             | Cost::OpenedStream => 0,
@@ -332,6 +339,7 @@ impl Reader<'_> {
             | Cost::RemovedRange(_)
             | Cost::DeletedEntries(_)
             | Cost::TrimmedEntries(..)
+            | Cost::IdleOrUndelivered { .. }
             | Cost::Undelivered { .. } => (0, 0),
         };
         let arguments_count = if write.has_many_arguments() { write.arguments_count() } else { 0 };

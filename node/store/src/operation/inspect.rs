@@ -4,7 +4,7 @@ use scatterhoard_ring::Slot;
 
 use crate::collection::tree::Tree;
 use crate::observe::removals::{Removal, RemovalCause};
-use crate::table::access::Counting;
+use crate::reclaim::candidates::{Candidates, Eligible};
 use crate::table::item::{Item, ValueKind};
 use crate::table::key_hash::KeyHash;
 use crate::{Cursor, Store, Tag, UnixMillis};
@@ -24,14 +24,14 @@ pub struct KeyInfo {
     pub soft_deadline: Option<UnixMillis>,
     /// Number of tags.
     pub tags_count: usize,
-    /// Seconds since the last use.
+    /// Seconds without a use, as in `OBJECT IDLETIME`.
     pub idle_secs: u64,
     /// Counter of uses, as in `OBJECT FREQ`.
     pub frequency: u8,
 }
 
 impl KeyInfo {
-    fn of(item: &Item, counting: Counting, now: UnixMillis) -> Self {
+    fn of(item: &Item, store: &Store, now: UnixMillis) -> Self {
         let (meta, access) = (item.meta(), item.access());
         Self {
             kind: match item.kind() {
@@ -44,8 +44,8 @@ impl KeyInfo {
             deadline: item.deadline(),
             soft_deadline: meta.soft_deadline(),
             tags_count: meta.tags().count(),
-            idle_secs: access.idle_secs(now),
-            frequency: counting.uses(access, now),
+            idle_secs: store.uses.idle_secs(item, store.seed, now),
+            frequency: store.counting().uses(access, now),
         }
     }
 }
@@ -64,7 +64,7 @@ impl Store {
         let hash = KeyHash::new(key, self.seed);
         let table = &self.slots[self.slot_index(slot).ok_or(None)?];
         match table.find(hash, key) {
-            Some(item) if table.is_live(item, now) => Ok(KeyInfo::of(item, self.counting(), now)),
+            Some(item) if table.is_live(item, now) => Ok(KeyInfo::of(item, self, now)),
             // Not freed yet.
             Some(item) => Err(match item.expired_at(now) {
                 Some(time) => Some(Removal { time, cause: RemovalCause::Expired }),
@@ -99,9 +99,36 @@ impl Store {
         now: UnixMillis,
         mut each: impl FnMut(&[u8], KeyInfo),
     ) -> Cursor {
-        self.visit(cursor, count, now, |item| {
-            each(item.key(), KeyInfo::of(item, self.counting(), now))
-        })
-        .0
+        self.visit(cursor, count, now, |item| each(item.key(), KeyInfo::of(item, self, now))).0
+    }
+
+    /// As [`Self::visit_keys`], within the slot of the cursor. Returns the next cursor if that slot has further keys.
+    pub fn visit_keys_of_slot(
+        &self,
+        cursor: Cursor,
+        count: usize,
+        now: UnixMillis,
+        mut each: impl FnMut(&[u8], KeyInfo),
+    ) -> Option<Cursor> {
+        let end = self.slot_index(cursor.slot()?)? + 1;
+        let each = |item: &Item| each(item.key(), KeyInfo::of(item, self, now));
+        let (next, _) = self.visit_until(cursor, end, count, now, each);
+        (next != Cursor::START && next.slot() == cursor.slot()).then_some(next)
+    }
+
+    /// Draws this many items at random, and passes those that exist to `each`. A key may be drawn several times. Not a use of
+    /// the keys.
+    pub fn draw_keys(
+        &self,
+        count: usize,
+        random: &mut dyn FnMut() -> u64,
+        now: UnixMillis,
+        mut each: impl FnMut(&[u8], KeyInfo),
+    ) {
+        for (at, item) in Candidates::new(self, Eligible::All).sample(count, random) {
+            if self.slots[at].is_visible(item, now) {
+                each(item.key(), KeyInfo::of(item, self, now));
+            }
+        }
     }
 }

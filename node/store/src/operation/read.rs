@@ -152,7 +152,7 @@ impl<'s> Reader<'s> {
             Read::Deadline { key, form } => self.deadline(key, *form),
             Read::Encoding { key } => self.encoding(key),
             Read::IdleTime { key } => {
-                self.with_item(key, |item| Reply::Int(item.access().idle_secs(self.now) as i64))
+                self.with_item(key, |item| Reply::Int(self.idle_secs(item) as i64))
             }
             Read::Frequency { key } => self.with_item(key, |item| {
                 Reply::Int(self.counting.uses(item.access(), self.now).into())

@@ -111,6 +111,18 @@ impl Store {
         cursor: Cursor,
         count: usize,
         now: UnixMillis,
+        each: impl FnMut(&'s Item),
+    ) -> (Cursor, usize) {
+        self.visit_until(cursor, self.slots.len(), count, now, each)
+    }
+
+    /// The same for a scan that ends before the slot with the index `end`.
+    pub(crate) fn visit_until<'s>(
+        &'s self,
+        cursor: Cursor,
+        end: usize,
+        count: usize,
+        now: UnixMillis,
         mut each: impl FnMut(&'s Item),
     ) -> (Cursor, usize) {
         let first = self.range.first();
@@ -120,7 +132,7 @@ impl Store {
         };
         let (mut live_count, mut examined_count) = (0, 0);
         let mut place = cursor.place();
-        for at in start..self.slots.len() {
+        for at in start..end {
             for (range, items) in self.slots[at].buckets_from(place) {
                 let live = items.iter().filter(|item| self.slots[at].is_visible(item, now));
                 let live = live.inspect(|_| live_count += 1);

@@ -126,6 +126,8 @@ logged_steps! {
 
         /// A step of `MOVE`. Changes no key, and returns `Ok`.
         RecordMove { key: &'a [u8], record: MoveRecord } = 45 in Short,
+        /// The last uses of keys, from [`crate::Store::recent_uses`]. Changes no key, and returns `Ok`.
+        RecordUses { uses: &'a [u8] } = 50 in Short,
     }
 }
 
@@ -305,6 +307,10 @@ impl<'a> Write<'a> {
                 keys: Bucket(key), value: Ignored, memory: NotNeeded,
                 changed: Never, events: Nothing, cost: Short, version: Needs(Feature::KeyMoves),
             },
+            Self::RecordUses { .. } => write_description! {
+                keys: All(&[]), value: Ignored, memory: NotNeeded,
+                changed: Never, events: Nothing, cost: Short, version: Needs(Feature::LoggedUses),
+            },
         }
     }
 }
@@ -381,6 +387,10 @@ impl Writer<'_> {
             }
             // The store has the records, so that slots stay small.
             Write::RecordMove { .. } => Ok(Reply::Ok),
+            Write::RecordUses { uses } => {
+                self.record_uses(uses);
+                Ok(Reply::Ok)
+            }
             Write::UpdatePending { bucket, request, bytes_max } => {
                 return self.update_pending(bucket, request, *bytes_max, LetterBudget::Shared);
             }

@@ -48,8 +48,8 @@ pub(crate) struct Adaptive {
     /// Moving average of the hits of evicted keys.
     evicted_hits: f64,
     weight: f64,
-    /// See [`Store::note_leadership`].
-    leader_since: UnixMillis,
+    /// Idle times count from here: any key may have been read just before, and those that were kept longest would go first.
+    pub(crate) leader_since: UnixMillis,
 }
 
 impl Store {
@@ -62,14 +62,6 @@ impl Store {
             self.adaptive.get_or_insert_with(|| Box::new(Adaptive::NEW)).resize(keys_count);
         } else if self.adaptive.is_some() {
             self.adaptive = None;
-        }
-    }
-
-    /// Records that this replica serves the reads from now on. Any key may have been read just before, so
-    /// [`Policy::AllKeysAdaptive`] counts idle times from here. Otherwise the keys that were kept longest would go first.
-    pub fn note_leadership(&mut self, now: UnixMillis) {
-        if let Some(adaptive) = &mut self.adaptive {
-            adaptive.leader_since = now;
         }
     }
 

@@ -151,6 +151,24 @@ impl Policy {
         matches!(self, Self::AllKeysLrm | Self::VolatileLrm)
     }
 
+    /// Returns true if the order of eviction depends on reads.
+    #[must_use]
+    pub const fn ranks_by_reads(self) -> bool {
+        match self {
+            Self::AllKeysLru
+            | Self::AllKeysLfu
+            | Self::AllKeysAdaptive
+            | Self::VolatileLru
+            | Self::VolatileLfu => true,
+            Self::NoEviction
+            | Self::AllKeysRandom
+            | Self::AllKeysLrm
+            | Self::VolatileRandom
+            | Self::VolatileTtl
+            | Self::VolatileLrm => false,
+        }
+    }
+
     /// Returns true if the score of an unused key grows with time. Only scores of about the same time can be compared then.
     #[must_use]
     pub const fn has_aging_scores(self) -> bool {
@@ -318,5 +336,11 @@ impl Store {
     #[must_use]
     pub fn evicted_count(&self) -> u64 {
         self.removals.evicted_count
+    }
+
+    /// Number of keys that were evicted since the last call.
+    #[inline]
+    pub fn take_new_evictions_count(&mut self) -> u64 {
+        std::mem::take(&mut self.removals.new_evictions_count)
     }
 }

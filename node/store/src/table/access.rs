@@ -1,9 +1,8 @@
-//! Access statistics of a key for eviction: time of the last use and use frequency, in 32 bits. They are not
-//! replicated.
+//! Access statistics of a key for eviction: time of the last use and use frequency, in 32 bits. They differ between
+//! replicas: see [`crate::observe::uses`].
 
 use crate::UnixMillis;
 use crate::log::write_codec::logged;
-use crate::table::key_hash::KeyHash;
 
 /// The second of the last use, modulo 2^24, in the upper bits, and the lower 8 bits as in [`Counting`]. Under both
 /// meanings, a higher number stands for more uses. So a word stays useful after a change of the policy, and in a snapshot
@@ -69,11 +68,12 @@ impl Counting {
         }
     }
 
-    /// Access statistics after one more use of the key with this hash.
+    /// Access statistics after one more use. `nonce` must differ between the uses of one millisecond: otherwise all of them
+    /// count, or none.
     #[inline]
-    pub(crate) fn touched(self, access: Access, hash: KeyHash, now: UnixMillis) -> Access {
+    pub(crate) fn touched(self, access: Access, nonce: u64, now: UnixMillis) -> Access {
         match self {
-            Self::Frequency => access.touched(now, pseudo_random(hash.0, now)),
+            Self::Frequency => access.touched(now, pseudo_random(nonce, now)),
             Self::Hits => {
                 let fresh = self.fresh(now);
                 fresh.with_hits(access.hits() + u8::from(access.with_hits(0) != fresh))
@@ -106,6 +106,11 @@ impl Access {
     /// Whole seconds since the last use.
     pub(crate) fn idle_secs(self, now: UnixMillis) -> u64 {
         (now.millis() / 1000).wrapping_sub(u64::from(self.0 >> 8)) & SECS_MASK
+    }
+
+    /// Returns true if the last use was in a later second. The seconds wrap around, so the nearer direction counts.
+    pub(crate) fn is_later_than(self, other: Self) -> bool {
+        ((self.0 & !0xff).wrapping_sub(other.0 & !0xff)).cast_signed() > 0
     }
 
     /// Milliseconds since the last use, with [`Counting::Hits`].
@@ -167,12 +172,12 @@ mod tests {
         let at = |ms: u64| UnixMillis::new(1_700_000_000_000 + ms);
         let mut access = Counting::Hits.fresh(at(500));
         for (used_ms, hits) in [(500, 0), (531, 0), (532, 1), (540, 1), (1532, 2), (1999, 3)] {
-            access = Counting::Hits.touched(access, KeyHash(0), at(used_ms));
+            access = Counting::Hits.touched(access, 0, at(used_ms));
             assert_eq!(access.hits(), hits, "{used_ms}");
             assert!((5000..5033).contains(&access.idle_ms(at(used_ms + 5000))), "{used_ms}");
             assert_eq!(access.idle_secs(at(used_ms + 5000)), 5);
         }
-        let busiest = Counting::Hits.touched(access.with_hits(HITS_MAX), KeyHash(0), at(3000));
+        let busiest = Counting::Hits.touched(access.with_hits(HITS_MAX), 0, at(3000));
         assert_eq!((busiest.hits(), busiest.idle_ms(at(3000))), (HITS_MAX, 0));
         assert_eq!(Counting::Frequency.fresh(at(0)).hits(), 0);
     }

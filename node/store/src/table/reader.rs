@@ -6,6 +6,7 @@ use scatterhoard_ring::{Slot, SlotRange};
 
 use crate::compression::schedule::Schedule;
 use crate::observe::hit_ratio::sampler::Sampler;
+use crate::observe::uses::KnownUses;
 use crate::operation::limits::Limits;
 use crate::operation::lookup::Lookup;
 use crate::table::access::Counting;
@@ -17,8 +18,7 @@ use crate::{LookupMode, Overlay, Read, Reply, Store, Tag, UnixMillis, ValueType}
 impl Store {
     /// Executes a read on one slot of this store at this time. The reply borrows the values.
     ///
-    /// A read that uses a value records the use, for eviction. Only the leader serves reads, so only its
-    /// access statistics matter.
+    /// A read that uses a value records the use, for eviction.
     #[must_use]
     pub fn read(&self, slot: Slot, read: &Read<'_>, now: UnixMillis) -> Reply<'_> {
         self.reader(Tables::Slot(self.slot_table(slot)), now).read(read)
@@ -43,6 +43,7 @@ impl Store {
             limits,
             draws_count,
             touches,
+            uses: Some(&self.uses),
             counting,
             sampler: self.sampler.as_deref(),
             compression: self.compression.as_deref(),
@@ -117,6 +118,8 @@ pub(crate) struct Reader<'s> {
     pub(crate) draws_count: Option<&'s AtomicU64>,
     /// False for a client with `CLIENT NO-TOUCH`.
     pub(crate) touches: bool,
+    /// `None` for copies of keys, and inside a write.
+    pub(crate) uses: Option<&'s KnownUses>,
     pub(crate) counting: Counting,
     /// `None`: reads do not count for the hit ratio.
     pub(crate) sampler: Option<&'s Sampler>,
@@ -175,7 +178,8 @@ impl<'s> Reader<'s> {
     #[inline(always)]
     pub(crate) fn touch(&self, item: &Item, hash: KeyHash) {
         if self.touches {
-            item.set_access(self.counting.touched(item.access(), hash, self.now));
+            let nonce = hash.0.wrapping_add(self.uses.map_or(0, KnownUses::count_read));
+            item.set_access(self.counting.touched(item.access(), nonce, self.now));
         }
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct Writer<'s> {
     pub(crate) index: u64,
     /// Version of the write, for the reply.
     pub(crate) version: u64,
+    /// See [`EntryScope::step_number`].
+    step_number: u64,
     pub(crate) stamp: UnixMillis,
     pub(crate) value_bytes_max: usize,
     pub(crate) limits: Limits,
@@ -83,6 +85,7 @@ impl<'s> Writer<'s> {
             seed,
             index: scope.order(),
             version: scope.version,
+            step_number: scope.step_number,
             stamp: scope.stamp,
             value_bytes_max,
             limits: scope.entry_version.limits(),
@@ -119,6 +122,12 @@ impl Writer<'_> {
         }
     }
 
+    /// The nonce for [`Counting::touched`].
+    #[inline]
+    pub(crate) fn nonce_of_use(&self, hash: KeyHash) -> u64 {
+        hash.0.wrapping_add(self.step_number)
+    }
+
     /// Reads the slot without removing expired keys.
     pub(crate) fn reader(&self) -> Reader<'_> {
         let Self { seed, stamp: now, value_bytes_max, limits, counting, .. } = *self;
@@ -131,6 +140,7 @@ impl Writer<'_> {
             limits,
             draws_count: None,
             touches: true,
+            uses: None,
             counting,
             sampler: None,
             compression: None,
@@ -252,10 +262,11 @@ impl Writer<'_> {
         change: impl FnOnce(&mut Item) -> bool,
     ) {
         let Self { stamp, counting, .. } = *self;
+        let nonce = self.nonce_of_use(key_slot.hash);
         self.table.revoke_lease(key_slot.key);
         let is_changed = self.table.modify(at, |item| {
             let is_changed = change(item);
-            item.set_access(counting.touched(item.access(), key_slot.hash, stamp));
+            item.set_access(counting.touched(item.access(), nonce, stamp));
             is_changed
         });
         if is_changed {

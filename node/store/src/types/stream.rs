@@ -24,6 +24,7 @@ use self::layout::{Key, Stream};
 use self::op::{References, StreamRead, StreamWrite, Trim};
 use self::replies::ReadBudget;
 use crate::collection::Collection;
+use crate::collection::cost::SEARCH_SPEEDUP;
 use crate::collection::editor::Editor;
 use crate::collection::replies::integer;
 use crate::table::reader::Reader;
@@ -141,6 +142,13 @@ impl<'s> Collection<'s> {
     pub(crate) fn count_pending(self, group: &[u8]) -> usize {
         let stream = self.stream();
         stream.group(group).map_or(0, |group| stream.all(group.pending()).len())
+    }
+
+    /// The work of a read with `CLAIM`, as a number of returned entries.
+    pub(crate) fn count_claiming_work(self, group: &[u8], count: u64) -> usize {
+        let pending_count = self.count_pending(group);
+        let available = pending_count + self.count_undelivered(group).unwrap_or(0);
+        available.min(replies::limit(count)) + pending_count / SEARCH_SPEEDUP
     }
 
     /// As [`Self::count_pending`], for one consumer.

@@ -196,6 +196,7 @@ impl Model {
             | Write::AddToFilter { .. }
             | Write::InsertIntoFilter { .. }
             | Write::RecordMove { .. }
+            | Write::RecordUses { .. }
             | Write::Enqueue { .. }
             | Write::UpdatePending { .. }
             | Write::UpdatePendingV5 { .. } => {

@@ -118,6 +118,7 @@ fn commands(rng: &mut StdRng, load: Load, round: u32) -> Vec<Vec<String>> {
         }
     };
     commands.push(trim_command(round));
+    commands.extend(group_command(round));
     let set = |key| set_command(format!("fill-{key}"), "v".repeat(60), ttl);
     let count = FILL_COUNT * round;
     match load.policy {
@@ -136,6 +137,17 @@ fn trim_command(round: u32) -> Vec<String> {
         _ => format!("XADD capped MAXLEN ~ 10 * f{} {value}", round % 3),
     };
     line.split(' ').map(str::to_owned).collect()
+}
+
+/// A consumer of that stream that never acknowledges, so that all replicas must claim its entries alike.
+fn group_command(round: u32) -> Option<Vec<String>> {
+    let line = match round % 30 {
+        1 => "XGROUP DESTROY capped readers",
+        2 => "XGROUP CREATE capped readers 0",
+        5 | 15 | 25 => "XREADGROUP GROUP readers c COUNT 3 CLAIM 300 STREAMS capped >",
+        _ => return None,
+    };
+    Some(line.split(' ').map(str::to_owned).collect())
 }
 
 fn set_command(key: String, value: String, ttl_ms: Option<u32>) -> Vec<String> {

@@ -1,6 +1,7 @@
-//! The start of a blocking read of streams.
+//! Blocking reads of streams: their start, and the entries that become idle while they wait.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use scatterhoard_command::{Command, first_stream_id_index, parse};
 use scatterhoard_resp::{Args, Protocol, Value};
@@ -9,9 +10,14 @@ use scatterhoard_store::{MultiKeyRead, MultiKeyWrite, Read, StreamCursor, Write}
 use super::{BLOCKED_AFTER, Blocking, NOTHING};
 use crate::clock::WallClock as _;
 use crate::outcome::ReplyKind;
+use crate::partition::wait_queue::RENEWAL_INTERVAL;
 use crate::peer::forward::decode_reply;
 use crate::server::dispatch;
 use crate::server::request::RequestContext;
+
+/// A read with `CLAIM` looks for idle entries this many times within its `min-idle-time`, but not more often than Redis.
+const CLAIM_CHECKS_COUNT: u64 = 10;
+const CLAIM_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 impl Blocking<'_> {
     /// Returns the reply. If the future is dropped while the client waits, the command pops nothing.
@@ -32,6 +38,39 @@ impl Blocking<'_> {
             }
             _ => self.wait_and_attempt().await,
         }
+    }
+
+    /// For each stream that the command reads with `CLAIM`: its key, the group, and the minimum idle time.
+    fn claims(&self) -> Vec<(&[u8], &[u8], u64)> {
+        let Command::Write(Write::MultiKey(MultiKeyWrite::ReadGroups {
+            keys, cursors, group, ..
+        })) = &self.command
+        else {
+            return Vec::new();
+        };
+        let streams = keys.iter().zip(cursors);
+        streams.filter_map(|(key, cursor)| Some((*key, *group, cursor.idle_ms_min()?))).collect()
+    }
+
+    /// The longest wait before the leader is asked again.
+    pub(super) fn renewal_interval(&self) -> Duration {
+        self.claims().first().map_or(RENEWAL_INTERVAL, |&(_, _, idle_ms_min)| {
+            Duration::from_millis(idle_ms_min / CLAIM_CHECKS_COUNT)
+                .clamp(CLAIM_INTERVAL_MIN, RENEWAL_INTERVAL)
+        })
+    }
+
+    /// Returns true if a read with `CLAIM` may find an entry. No write makes an entry idle, so the leader wakes nobody for that.
+    /// Unlike an attempt, this is only a read: it has no unknown outcome.
+    pub(super) async fn has_idle_entry(&self) -> bool {
+        for (key, group, idle_ms_min) in self.claims() {
+            let time = idle_ms_min.to_string();
+            let words = [b"XPENDING", key, group, b"IDLE", time.as_bytes(), b"-", b"+", b"1"];
+            if self.read_list(&words).await.is_ok_and(|entries| !entries.is_empty()) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Executes `XREADGROUP` without blocking. If it is held for other clients, the session checks its connection.
@@ -75,17 +114,22 @@ impl Blocking<'_> {
     /// The ID of the last entry of a stream, or the error reply.
     async fn last_id(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Vec<u8>> {
         let words: [&[u8]; 6] = [b"XREVRANGE", key, b"+", b"-", b"COUNT", b"1"];
-        let (args, mut reply) = (Args::from(&words), Vec::new());
-        let context =
-            RequestContext::new(self.context.port, self.context.selected, Protocol::Resp2);
-        dispatch::call(&self.core, context, args, &mut reply).await;
-        let Some(Value::Array(entries)) = decode_reply(&reply) else { return Err(reply) };
-        Ok(match entries.first() {
+        Ok(match self.read_list(&words).await?.first() {
             Some(Value::Array(entry)) if let Some(Value::Bulk(id)) = entry.first() => {
                 Some(id.clone())
             }
             _ => None,
         })
+    }
+
+    /// The items that a read returns, or the error reply.
+    async fn read_list(&self, words: &[&[u8]]) -> Result<Vec<Value>, Vec<u8>> {
+        let mut reply = Vec::new();
+        let context =
+            RequestContext::new(self.context.port, self.context.selected, Protocol::Resp2);
+        dispatch::call(&self.core, context, Args::from(words), &mut reply).await;
+        let Some(Value::Array(items)) = decode_reply(&reply) else { return Err(reply) };
+        Ok(items)
     }
 }
 

@@ -9,6 +9,7 @@ use scatterhoard_store::{Cursor, Store};
 use tokio::time::Instant;
 
 use super::inspect::{TopKeys, key_fields};
+use super::sample::Sample;
 use super::{
     KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, TIMEOUT, merge_changes,
 };
@@ -110,6 +111,7 @@ impl KeyspaceRequest {
             Self::Queues { .. } => KeyspaceReply::Queues(QueueStatistics::new()),
             Self::Inspect { .. } => KeyspaceReply::Fields(Vec::new()),
             Self::TopKeys { .. } => KeyspaceReply::TopKeys(TopKeys::default()),
+            Self::Sample(_) => KeyspaceReply::Sample(Sample::default()),
         }
     }
 

@@ -119,7 +119,8 @@ pub(super) fn key_fields(store: &Store, key: &[u8], now: UnixMillis) -> Fields {
     fields.into_iter().map(|(name, field)| (name.to_owned(), field)).collect()
 }
 
-/// Examines all keys of a partition in slices, or as many as the time allows.
+/// Examines all keys of a partition in slices, or as many as the time allows. The slots with the largest average go first,
+/// because a large key raises that.
 pub(super) async fn top_keys(
     partition: &Partition,
     deadline: Instant,
@@ -127,21 +128,45 @@ pub(super) async fn top_keys(
 ) -> Result<TopKeys, KeyspaceError> {
     // Leaves time for the response.
     let stop_at = deadline - deadline.saturating_duration_since(Instant::now()) / 4;
-    let (mut top, mut cursor) = (TopKeys::default(), Cursor::START);
-    loop {
-        (top, cursor) = read(partition, deadline, |store, now| {
-            let mut top = TopKeys { keys_count: store.keys_count() as u64, ..top.clone() };
-            let next = store.visit_keys(cursor, PAGE_KEYS_MAX as usize, now, |key, info| {
-                top.add(key, &info, count as usize);
-            });
-            (top, next)
-        })
-        .await?;
-        if cursor == Cursor::START || Instant::now() >= stop_at {
-            return Ok(top);
+    let averages = |store: &Store, _| {
+        let usages = partition.slots.iter().map(|slot| (slot, store.slot_usage(slot)));
+        let averages = usages.filter_map(|(slot, it)| {
+            Some((it.expanded_bytes().checked_div(it.keys_count)?, Cursor::at_slot(slot)))
+        });
+        (Vec::from_iter(averages), store.keys_count() as u64)
+    };
+    let (mut left, keys_count) = read(partition, deadline, averages).await?;
+    left.sort_unstable();
+    let mut top = TopKeys { keys_count, ..TopKeys::default() };
+    while !left.is_empty() {
+        let page = |store: &Store, now| {
+            let mut top = top.clone();
+            let (mut done_count, mut keys_left) = (0, PAGE_KEYS_MAX as usize);
+            for &(_, cursor) in left.iter().rev() {
+                let next = store.visit_keys_of_slot(cursor, keys_left, now, |key, info| {
+                    top.add(key, &info, count as usize);
+                });
+                let examined = cursor.slot().map_or(0, |slot| store.count_in_slot(slot));
+                keys_left = keys_left.saturating_sub(examined);
+                done_count += usize::from(next.is_none());
+                if next.is_some() || keys_left == 0 {
+                    return (top, done_count, next);
+                }
+            }
+            (top, done_count, None)
+        };
+        let (examined, done_count, next) = read(partition, deadline, page).await?;
+        top = examined;
+        left.truncate(left.len() - done_count);
+        if let Some((last, next)) = left.last_mut().zip(next) {
+            last.1 = next;
+        }
+        if Instant::now() >= stop_at {
+            break;
         }
         tokio::task::yield_now().await;
     }
+    Ok(top)
 }
 
 /// Number of values with a tag in the whole cluster. `None` if a partition cannot examine all its keys in time.

@@ -13,6 +13,7 @@ use scatterhoard_wire::{DecodeError, Versioned, decode_up_to, encode};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::inspect::{Fields, TopKeys};
+use super::sample::{Sample, Share};
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
 use crate::peer::format::{Format, invalid_fields};
 use crate::peer::request::requests;
@@ -77,6 +78,8 @@ enum Command<'a> {
     CountExpiring,
     /// Sent only after a reshape, so all members can read it.
     Limited(SlotRange, Option<Scope<'a>>),
+    /// Needs cluster version 6.
+    Sample(Share),
 }
 
 /// The scope of an invalidation.
@@ -118,6 +121,7 @@ enum Response<'a> {
     TopKeys(TopKeys),
     /// Sent only with persistence, so all members can read it.
     DisksBehind,
+    Sample(Sample),
 }
 
 impl Versioned for Response<'_> {}
@@ -160,6 +164,7 @@ pub(super) fn encode_request(
         KeyspaceRequest::Queues { queue } => Command::Queues(queue.as_deref().map(ByteString)),
         KeyspaceRequest::Inspect { key } => Command::Inspect(ByteString(key)),
         KeyspaceRequest::TopKeys { count } => Command::TopKeys(*count),
+        KeyspaceRequest::Sample(share) => Command::Sample(*share),
         KeyspaceRequest::CountTagged { tag } => Command::CountTagged(ByteString(tag)),
         KeyspaceRequest::Limited { slots, change } => match &**change {
             KeyspaceRequest::Invalidate(scope) => Command::Limited(*slots, Some(Scope::of(scope))),
@@ -199,6 +204,8 @@ pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceR
         Command::Inspect(key) => KeyspaceRequest::Inspect { key: owned(key) },
         Command::TopKeys(count) if count > KeyspaceCommand::TOP_KEYS_COUNT_MAX => return None,
         Command::TopKeys(count) => KeyspaceRequest::TopKeys { count },
+        Command::Sample(share) if share.count > KeyspaceCommand::SAMPLE_COUNT_MAX => return None,
+        Command::Sample(share) => KeyspaceRequest::Sample(share),
         Command::CountTagged(tag) => KeyspaceRequest::CountTagged { tag: owned(tag) },
         Command::Limited(slots, scope) => {
             let change = Box::new(scope.map_or(KeyspaceRequest::Flush, invalidate));
@@ -228,11 +235,13 @@ pub(super) fn encode_response(result: &Result<KeyspaceReply, KeyspaceError>) -> 
         }
         Ok(KeyspaceReply::Fields(fields)) => Response::Fields(fields.clone()),
         Ok(KeyspaceReply::TopKeys(top)) => Response::TopKeys(top.clone()),
+        Ok(KeyspaceReply::Sample(sample)) => Response::Sample(sample.clone()),
         Err(
             KeyspaceError::NotDone
             | KeyspaceError::OtherLeader
             | KeyspaceError::Reshaped
-            | KeyspaceError::Moved,
+            | KeyspaceError::Moved
+            | KeyspaceError::NeedsUpgrade(_),
         ) => Response::NotDone,
         Err(KeyspaceError::TooFewReplicas) => Response::TooFewReplicas,
         Err(KeyspaceError::DisksBehind) => Response::DisksBehind,
@@ -274,6 +283,7 @@ pub(super) fn decode_response(
         }
         Response::Fields(fields) => KeyspaceReply::Fields(fields),
         Response::TopKeys(top) => KeyspaceReply::TopKeys(top),
+        Response::Sample(sample) => KeyspaceReply::Sample(sample),
         Response::NotDone => return Some(Err(KeyspaceError::NotDone)),
         Response::TooFewReplicas => return Some(Err(KeyspaceError::TooFewReplicas)),
         Response::DisksBehind => return Some(Err(KeyspaceError::DisksBehind)),

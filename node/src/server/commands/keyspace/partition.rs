@@ -12,6 +12,7 @@ use scatterhoard_store::{
 use tokio::time::Instant;
 
 use super::inspect::{count_tagged_in, key_fields, top_keys};
+use super::sample::sample;
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
 use crate::partition::admission::Rejection;
 use crate::partition::wait_queue::Hold;
@@ -93,6 +94,9 @@ pub(super) async fn execute(
         }
         KeyspaceRequest::TopKeys { count } => {
             top_keys(partition, deadline, *count).await.map(KeyspaceReply::TopKeys)
+        }
+        KeyspaceRequest::Sample(share) => {
+            sample(core, partition, deadline, *share).await.map(KeyspaceReply::Sample)
         }
     }
 }

@@ -8,6 +8,7 @@ use scatterhoard_store::{Cursor, ValueType};
 
 use super::inspect::Field;
 use super::message::{decode_request, decode_response, encode_request, encode_response};
+use super::sample::{Sample, SampledKey, Share};
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
 
 const PARTITION: PartitionId = PartitionId::new(513);
@@ -72,6 +73,15 @@ fn check(transcript: &mut Transcript, exchanges: Vec<Exchange>) {
         assert_eq!(decode_response(block.bytes("response").into(), &request), Some(response));
         assert_eq!(decode_request(block.bytes("request").into()), Some((PARTITION, 1750, request)));
     }
+}
+
+#[test]
+fn keyspace_messages_are_those_of_0_1_5() {
+    let key = SampledKey { key: b"k".to_vec(), memory_bytes: 300, has_deadline: true };
+    let sample = Sample { keys_count: 9, evicted_count: 2, keys: vec![key] };
+    let request = KeyspaceRequest::Sample(Share { count: 5, total: 70 });
+    let exchanges = vec![("sample", request, Ok(KeyspaceReply::Sample(sample)))];
+    check(&mut Transcript::open("0.1.5/keyspace.txt"), exchanges);
 }
 
 #[test]

@@ -166,6 +166,7 @@ impl Session {
 
     async fn watch(&mut self, keys: Vec<&[u8]>, buffer: &[u8]) {
         self.finish_batch(buffer).await;
+        self.control.slow.has_waited = true;
         let words: Vec<_> =
             std::iter::once(&b"HOARD.WATCH"[..]).chain(keys.iter().copied()).collect();
         let (request, before) =
@@ -242,12 +243,16 @@ impl Session {
     ) -> NextAction {
         self.finish_batch(buffer).await;
         self.control.publish_command();
+        self.control.slow.has_waited = true;
         let (mut replies, before) = (Vec::new(), self.out.len());
         let is_executed = match request {
             Some(request) => {
                 let (core, context) = (self.control.core(), self.context().with_database(database));
-                dispatch::serve_one(core, context, Request::Atomic(&request), &mut replies).await
-                    == ReplyKind::Value
+                let (kind, slow_commands) =
+                    dispatch::serve_timed(core, context, Request::Atomic(&request), &mut replies)
+                        .await;
+                self.control.slow.timed.extend(slow_commands);
+                kind == ReplyKind::Value
             }
             None => true,
         };

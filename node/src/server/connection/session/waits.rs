@@ -60,6 +60,7 @@ impl Session {
         }
         // The command may read the slow log.
         self.control.log_slow_commands(buffer);
+        self.control.slow.has_waited = true;
         let before = self.out.len();
         let next = self.serve_or_wait(args, command).await;
         self.drop_suppressed(before);
@@ -83,6 +84,7 @@ impl Session {
             command => return self.serve_alone(args, command).await,
         };
         self.control.publish_command();
+        self.wait_for_start(&Command::Server(wait.clone())).await;
         let next = match wait {
             _ if self.put_denial(args) => NextAction::Continue,
             ServerCommand::WaitForDisks(wait) => Box::pin(self.serve_disk_wait(wait)).await,

@@ -13,7 +13,7 @@ use super::near_reads::load_near_reads;
 use super::retry::Backlog;
 use super::{Batch, Part, PartKind, Role};
 use crate::outcome::{Outcome, ReplyKind};
-use crate::peer::forward::{Replies, Senders};
+use crate::peer::forward::{CommandTime, Response, Senders};
 use crate::server::dispatch::messages::publish;
 use crate::server::execute::result::CommandResult;
 use crate::server::execute::round::READ_WORK_BYTES_MAX;
@@ -31,7 +31,7 @@ const COPIED_BYTES_MAX: usize = 16 << 10;
 pub(super) struct Responses {
     /// The rest of [`Round::ready`](super::Round::ready), and its position there.
     ready: (Bytes, usize),
-    forwarded: Vec<(NodeId, Replies)>,
+    forwarded: Vec<(NodeId, Response)>,
     /// The lanes with a command that will be retried.
     interrupted: Vec<usize>,
 }
@@ -45,12 +45,16 @@ impl Batch {
             if self.must_wait {
                 self.finish_and_wait(buffer, out).await;
             } else {
+                self.collect_times(&[]);
+                self.keep_slow_commands(buffer);
                 self.finish_at_once(out, |_, _| {});
             }
             self.clear();
         }
         if let Some(backlog) = &mut self.backlog {
-            let Some(kind) = Box::pin(backlog.serve(buffer, out)).await else { return false };
+            let kind = Box::pin(backlog.serve(buffer, out)).await;
+            self.slow_commands.append(&mut backlog.batch.slow_commands);
+            let Some(kind) = kind else { return false };
             (self.backlog, self.last_kind) = (None, kind);
         }
         self.prepare_next().await;
@@ -58,12 +62,12 @@ impl Batch {
     }
 
     /// The same without retries, which are left to the peer: it knows the routes and the scripts. Reports the outcome of
-    /// each command and the length of its reply.
+    /// each command and the length of its reply, and returns their times.
     pub(crate) async fn finish_for_peer(
         &mut self,
         out: &mut Vec<u8>,
         mut each: impl FnMut(Outcome, usize),
-    ) {
+    ) -> Vec<CommandTime> {
         self.confirm_reads().await;
         if self.must_wait {
             let mut responses = self.execute().await;
@@ -77,10 +81,12 @@ impl Batch {
                 each(outcome, out.len() - before);
             }
         } else {
+            self.collect_times(&[]);
             self.finish_at_once(out, each);
         }
         self.clear();
         self.prepare_next().await;
+        std::mem::take(&mut self.times)
     }
 
     /// Checks the leases against the clock, after the reads.
@@ -114,7 +120,9 @@ impl Batch {
 
     /// Appends the replies up to the first part that needs more work. The backlog gets the rest.
     pub(super) async fn finish_and_wait(&mut self, buffer: &[u8], out: &mut Vec<u8>) {
-        let (mut responses, mut parts) = (self.execute().await, std::mem::take(&mut self.parts));
+        let mut responses = self.execute().await;
+        self.keep_slow_commands(buffer);
+        let mut parts = std::mem::take(&mut self.parts);
         for (number, part) in parts.drain(..).enumerate() {
             if self.put_if_ready(&mut responses, &part, out) {
                 continue;
@@ -170,6 +178,7 @@ impl Batch {
             self.guard.release();
             self.has_long_replies = combined::are_long(&forwarded).unwrap_or(self.has_long_replies);
         }
+        self.collect_times(&forwarded);
         let ready = if self.round.ready.len() <= COPIED_BYTES_MAX {
             Bytes::copy_from_slice(&self.round.ready)
         } else {
@@ -181,7 +190,7 @@ impl Batch {
     fn send_remotes(
         &mut self,
         deadline: Instant,
-    ) -> Vec<impl Future<Output = (NodeId, Replies)> + Send + use<>> {
+    ) -> Vec<impl Future<Output = (NodeId, Response)> + Send + use<>> {
         let core = &self.round.core;
         let may_combine = self.role == Role::Session
             && !self.has_long_replies
@@ -218,7 +227,7 @@ impl Batch {
                 let node = self.lanes[lane].node;
                 let response = responses.forwarded.iter_mut().find(|it| Some(it.0) == node);
                 let (outcome, reply) =
-                    &mut response.expect("each node has a response").1[index as usize];
+                    &mut response.expect("each node has a response").1.replies[index as usize];
                 match *outcome {
                     // It would be older than the retry of an earlier command.
                     Outcome::Done(_)

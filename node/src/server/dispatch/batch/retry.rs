@@ -54,7 +54,7 @@ pub(super) struct Backlog {
     /// Reset when a retry succeeds. So commands share the wait for a missing leader, but a long pipeline has no limit.
     deadlines: Option<Deadlines>,
     /// The batch for the retries, and the properties of the first one.
-    batch: Batch,
+    pub(super) batch: Batch,
     role: Role,
     intake: Intake,
 }
@@ -313,6 +313,7 @@ impl Backlog {
         };
         self.batch.confirm_reads().await;
         let (mut responses, mut entries) = (self.batch.execute().await, Vec::new());
+        self.batch.keep_slow_commands(buffer);
         let mut parts = std::mem::take(&mut self.batch.parts).into_iter();
         for (mut entry, parts_count) in taken {
             let mut is_divided = false;

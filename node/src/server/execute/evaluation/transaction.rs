@@ -4,8 +4,10 @@ use scatterhoard_command::OwnedCommand;
 use scatterhoard_replication::failpoints::Overlap;
 use scatterhoard_resp::{Encoder, Protocol};
 use scatterhoard_store::Watch;
+use tokio::time::Instant;
 
 use super::{Abort, Evaluator};
+use crate::peer::forward::CommandTime;
 use crate::server::errors::put_error_reply;
 use crate::server::execute::job_request::WatchedKey;
 
@@ -69,10 +71,14 @@ impl Evaluator<'_> {
             return Ok(());
         }
         reply.array(commands.len());
-        for command in commands {
-            self.check_time()?;
+        let mut start = Instant::now();
+        for (at, command) in commands.iter().enumerate() {
+            self.check_time_at(start)?;
             self.execute_parsed(command.command(), protocol, out)?;
             self.check_size(out.len())?;
+            let end = Instant::now();
+            self.times.extend(CommandTime::new(self.position, Some(at), end - start));
+            start = end;
         }
         Ok(())
     }

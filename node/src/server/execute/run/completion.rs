@@ -12,8 +12,9 @@ use super::reads::read_in_turn;
 use super::{Run, Work};
 use crate::outcome::Outcome;
 use crate::partition::{PendingWrite, Source, WriteError};
+use crate::peer::forward::CommandTime;
 use crate::server::errors::ErrorReply;
-use crate::server::execute::evaluation::{self, PendingResults};
+use crate::server::execute::evaluation::{self, JobResults, PendingResults};
 use crate::server::execute::result::CommandResult;
 use crate::server::execute::round::Round;
 use crate::server::request::Effect;
@@ -30,6 +31,7 @@ pub(super) struct Submitted {
 pub(super) enum Results {
     OfSteps(IntoIter<Reply<'static>>),
     Listed(IntoIter<CommandResult>),
+    OfJob(IntoIter<CommandResult>, Vec<CommandTime>),
 }
 
 impl Default for Results {
@@ -73,12 +75,20 @@ impl Run {
         });
     }
 
+    /// The times of the queued commands, if they were a job.
+    pub(crate) fn times(&self) -> &[CommandTime] {
+        match self.work.as_ref().map(|work| &work.results) {
+            Some(Results::OfJob(_, times)) => times,
+            Some(Results::OfSteps(_) | Results::Listed(_)) | None => &[],
+        }
+    }
+
     /// Takes the result of the next command that was [queued](super::Joined::Queued).
     #[inline]
     pub(crate) fn next_result(&mut self) -> CommandResult {
         let next = self.work.as_mut().and_then(|work| match &mut work.results {
             Results::OfSteps(replies) => replies.next().map(CommandResult::Plain),
-            Results::Listed(results) => results.next(),
+            Results::Listed(results) | Results::OfJob(results, _) => results.next(),
         });
         next.unwrap_or(CommandResult::NOT_DONE)
     }
@@ -145,7 +155,9 @@ fn results_after(
     let (error, effects) = match (outcome, job) {
         (Ok(replies), None) => return Results::OfSteps(replies.into_iter()),
         (Ok(_), Some((results, effects))) => match results.take() {
-            Some(results) => return Results::Listed(results.into_iter()),
+            Some(JobResults { results, times }) => {
+                return Results::OfJob(results.into_iter(), times);
+            }
             None => (WriteError::InDoubt, effects),
         },
         (Err(error), Some((_, effects))) => (error, effects),

@@ -2,7 +2,6 @@
 
 use crate::UnixMillis;
 use crate::table::access::{Access, Counting, pseudo_random};
-use crate::table::key_hash::KeyHash;
 
 /// As in a store, about one key in this many is cold enough for eviction.
 const CANDIDATES_COUNT: u64 = 16;
@@ -81,12 +80,12 @@ impl Miniature {
         let counting =
             if self.order == Order::Adaptive { Counting::Hits } else { Counting::Frequency };
         let (member, access) = match self.unlink(at) {
-            Some(node) => (node.member, counting.touched(node.access, KeyHash(at.into()), now)),
+            Some(node) => (node.member, counting.touched(node.access, at.into(), now)),
             None => {
                 self.members.push(at);
                 let evicted = self.nodes.get(usize::from(at)).map(|node| node.access);
                 let access = match evicted.filter(|it| *it != ABSENT.access) {
-                    Some(it) if counting == Counting::Hits => counting.touched(it, KeyHash(0), now),
+                    Some(it) if counting == Counting::Hits => counting.touched(it, 0, now),
                     _ => counting.fresh(now),
                 };
                 ((self.members.len() - 1) as u16, access)

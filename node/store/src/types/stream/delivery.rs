@@ -2,10 +2,11 @@
 
 use super::groups::{Progress, open_consumer, record_attempt};
 use super::id::StreamId;
-use super::layout::{Group, Pending};
+use super::layout::{Entry, Group, Pending, Stream};
 use super::op::{Delivery, GroupCursor, GroupWrite, StreamWrite};
-use super::replies::{WriteBudget, limit, no_key_or_group};
+use super::replies::{WriteBudget, limit, no_key_or_group, unsigned};
 use crate::collection::Collection;
+use crate::collection::cost::SEARCH_SPEEDUP;
 use crate::collection::editor::Editor;
 use crate::collection::replies::owned;
 use crate::table::writer::{Outcome, Writer};
@@ -89,40 +90,95 @@ pub(super) fn read(
         GroupCursor::PendingAfter { id } => {
             (read_again(editor, group, (consumer.number, id), count, budget), 0)
         }
-        GroupCursor::Undelivered => {
-            let (mut ids, entries) = read_new(editor, (name, group), count, budget);
-            let reply = if ids.is_empty() { Reply::Nil } else { entries };
-            if !delivery.needs_acknowledgement {
-                ids.clear();
+        GroupCursor::Undelivered | GroupCursor::IdleOrUndelivered { .. } => {
+            let Selection { idle, mut new_ids, reply } =
+                select(editor.stream(), (group, cursor), count, editor.stamp.millis(), budget);
+            advance(editor, (name, group), &new_ids);
+            if cursor != GroupCursor::Undelivered {
+                let pending_count = editor.stream().all(group.pending()).len();
+                editor.count_examined(idle.len() + pending_count / SEARCH_SPEEDUP);
             }
             let delivered_at = editor.stamp.millis();
             let pending = Pending { consumer: consumer.number, delivered_at, deliveries_count: 1 };
-            editor.put_all_pending(group, &ids, pending);
-            (reply, ids.len())
+            for &(id, deliveries_count) in &idle {
+                let deliveries_count = deliveries_count.wrapping_add(1);
+                editor.put_pending(group, id, Pending { deliveries_count, ..pending });
+            }
+            if !delivery.needs_acknowledgement {
+                new_ids.clear();
+            }
+            editor.put_all_pending(group, &new_ids, pending);
+            (reply, idle.len() + new_ids.len())
         }
     };
     record_attempt(editor, group, (delivery.consumer, consumer), pending_count);
     reply
 }
 
-/// Moves the group past its next entries, and returns their IDs and their replies.
-fn read_new(
-    editor: &mut Editor<'_>,
-    (name, group): (&[u8], Group),
+/// The entries that a read with `>` delivers.
+struct Selection {
+    /// The pending ones, with their deliveries so far.
+    idle: Vec<(StreamId, u64)>,
+    new_ids: Vec<StreamId>,
+    /// `Nil` without entries.
+    reply: Reply<'static>,
+}
+
+/// Selects the entries until the first one that does not fit. So a read with their number as its count selects the same.
+fn select(
+    stream: Stream<'_>,
+    (group, cursor): (Group, GroupCursor),
     count: usize,
+    now: u64,
     budget: &mut WriteBudget,
-) -> (Vec<StreamId>, Reply<'static>) {
-    let stream = editor.stream();
-    let entries = stream.entries_after(group.last_id).take(count);
-    let (mut ids, entries) = (Vec::new(), entries.take_while(|&entry| budget.take(Some(entry))));
-    let entries = entries.inspect(|entry| ids.push(entry.id));
-    let replies = ListShape::Tuple.of(entries.map(|entry| entry.reply())).into_owned();
+) -> Selection {
+    let idle_ms_min = cursor.idle_ms_min();
+    let idle_entries = idle_ms_min.into_iter().flat_map(|it| idle_entries(stream, group, it, now));
+    let all = idle_entries.map(|(entry, pending)| (entry, Some(pending)));
+    let all = all.chain(stream.entries_after(group.last_id).map(|entry| (entry, None)));
+    let fits = |&(entry, _): &(Entry<'_>, _)| match idle_ms_min {
+        Some(_) => budget.take_with_numbers(entry),
+        None => budget.take(Some(entry)),
+    };
+    let (mut idle, mut new_ids) = (Vec::new(), Vec::new());
+    let replies = all.take(count).take_while(fits).map(|(entry, pending)| {
+        match pending {
+            Some(pending) => idle.push((entry.id, pending.deliveries_count)),
+            None => new_ids.push(entry.id),
+        }
+        let mut reply = entry.reply();
+        if let (Some(_), Reply::Tuple(parts)) = (idle_ms_min, &mut reply) {
+            parts.push(unsigned(pending.map_or(0, |it| now.saturating_sub(it.delivered_at))));
+            parts.push(unsigned(pending.map_or(0, |it| it.deliveries_count)));
+        }
+        reply
+    });
+    let replies = ListShape::Tuple.of(replies).into_owned();
+    let reply = if idle.is_empty() && new_ids.is_empty() { Reply::Nil } else { replies };
+    Selection { idle, new_ids, reply }
+}
+
+/// The pending entries that were not delivered for this time, oldest delivery first. As in Redis, deleted ones stay pending.
+fn idle_entries(
+    stream: Stream<'_>,
+    group: Group,
+    idle_ms_min: u64,
+    now: u64,
+) -> impl Iterator<Item = (Entry<'_>, Pending)> {
+    let pending = stream.pending_from(group, None, StreamId::MIN);
+    let mut idle =
+        Vec::from_iter(pending.filter(|it| now.saturating_sub(it.1.delivered_at) >= idle_ms_min));
+    idle.sort_by_key(|(_, pending)| pending.delivered_at);
+    idle.into_iter().filter_map(move |(id, pending)| Some((stream.entry(id)?, pending)))
+}
+
+/// Moves the group past its next entries.
+fn advance(editor: &mut Editor<'_>, (name, group): (&[u8], Group), ids: &[StreamId]) {
     if !ids.is_empty() {
-        let progress = Progress::of(stream);
+        let progress = Progress::of(editor.stream());
         editor.put_group(name, ids.iter().fold(group, |group, &id| progress.advance(group, id)));
         editor.count_examined(ids.len());
     }
-    (ids, replies)
 }
 
 /// Returns the pending entries of a consumer after an ID. A deleted entry has no fields, and is not counted as delivered.

@@ -74,7 +74,7 @@ impl<'a> StreamWrite<'a> {
                 keys: One(key), value: Edited, memory: NotNeeded,
                 changed: UnlessEmpty, events: Own, cost: Short, version: First,
             },
-            Self::Group { op, .. } => op.describe(key),
+            Self::Group { group, op } => op.describe(key, group),
             Self::AddSized { trim, references, .. } => write_description! {
                 keys: One(key), value: Edited, memory: Needed, changed: UnlessEmpty, events: Own,
                 cost: if *references == References::Keep { Short } else { TrimmedEntries(trim, *references) },
@@ -138,7 +138,7 @@ logged! {
 
 impl<'a> GroupWrite<'a> {
     #[inline(always)]
-    pub(crate) fn describe(&self, key: &'a [u8]) -> WriteDescription<'_, 'a> {
+    pub(crate) fn describe(&self, key: &'a [u8], group: &'a [u8]) -> WriteDescription<'_, 'a> {
         match self {
             Self::Create { .. } => write_description! {
                 keys: One(key), value: Edited, memory: Needed,
@@ -156,11 +156,17 @@ impl<'a> GroupWrite<'a> {
                 keys: One(key), value: Edited, memory: Needed,
                 changed: UnlessEmpty, events: Own, cost: Short, version: First,
             },
-            // This write and the next two may remove or create a consumer without entries.
+            // This write and the next three may remove or create a consumer without entries.
             Self::DeleteConsumer { .. } => write_description! {
                 keys: One(key), value: Edited, memory: NotNeeded,
                 changed: Always, events: Own, cost: Part(Extent::Everything), version: First,
             },
+            Self::Read { cursor: GroupCursor::IdleOrUndelivered { .. }, delivery } => {
+                write_description! {
+                    keys: One(key), value: Edited, memory: NotNeeded, changed: Always, events: Own,
+                    cost: IdleOrUndelivered { group, count: delivery.count }, version: Needs(Feature::ClaimingReads),
+                }
+            }
             Self::Read { delivery, .. } => write_description! {
                 keys: One(key), value: Edited, memory: NotNeeded,
                 changed: Always, events: Own, cost: Part(Extent::Returned(delivery.count)), version: First,
@@ -254,6 +260,19 @@ logged! {
         Undelivered = 0,
         /// Its own pending entries with a greater ID.
         PendingAfter { id: StreamId } = 1,
+        /// `>` with `CLAIM`: first the pending entries of any consumer that were not delivered for this time. Redis 8.4.
+        IdleOrUndelivered { idle_ms_min: u64 } = 2,
+    }
+}
+
+impl GroupCursor {
+    /// The time of `CLAIM`, if the read has that option.
+    #[must_use]
+    pub const fn idle_ms_min(self) -> Option<u64> {
+        match self {
+            Self::IdleOrUndelivered { idle_ms_min } => Some(idle_ms_min),
+            Self::Undelivered | Self::PendingAfter { .. } => None,
+        }
     }
 }
 

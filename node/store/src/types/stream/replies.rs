@@ -112,6 +112,13 @@ impl WriteBudget {
         if bytes > KEYS_BYTES_MAX { Err(OpError::ReplyTooLarge) } else { Ok(()) }
     }
 
+    /// As [`Self::take`], for an entry with two numbers. The first entry of a reply still fits: its keys leave enough room.
+    pub(super) fn take_with_numbers(&mut self, entry: Entry<'_>) -> bool {
+        let fits = self.take(Some(entry));
+        self.bytes = self.bytes.saturating_sub(2 * ELEMENT_BYTES);
+        fits
+    }
+
     /// Takes the room for an entry, or for only an ID. Returns false if it does not fit.
     pub(super) fn take(&mut self, entry: Option<Entry<'_>>) -> bool {
         let fields = entry.map(|entry| entry.fields).unwrap_or_default();
