@@ -253,6 +253,20 @@ fn evicted_keys_with_deadlines_prevent_the_cutover() {
 }
 
 #[test]
+fn evictions_prevent_the_cutover_through_every_node() {
+    let (redis, mut source) = start_redis();
+    source.run_each(1000, |i| format!("SET key{i} {i:010000} EX 9000"));
+    // One node leads, one follows, and one has no replica.
+    let flags = "--maxmemory 4mb --maxmemory-policy volatile-lru --replicas 2 --partitions 1";
+    for node in 0..3 {
+        let cluster = Cluster::with_flags(3, &Vec::from_iter(flags.split(' ')));
+        let output =
+            import(redis.addr(), cluster.any_key_addrs()[node], &["--follow", "--cutover"]);
+        assert_fails(&output, 1, "of at least 1000 keys");
+    }
+}
+
+#[test]
 fn there_is_no_cutover_if_the_address_of_the_source_leads_to_another_server() {
     let ((old, _), (new, mut promoted), cluster) = (start_redis(), start_redis(), Cluster::new(1));
     let gate = Gate::before(old.addr());

@@ -91,6 +91,9 @@ impl Mirror {
         let changes = std::mem::take(&mut self.upstream.changes);
         let count = changes.keys_count();
         self.upstream.databases.extend(changes.keys.keys().flatten());
+        for route in self.routes(None) {
+            self.losses.poll_evictions(&mut self.sink, route.to)?;
+        }
         for (place, slots) in changes.slots {
             for route in self.routes(place) {
                 self.unscanned.entry(route.from).or_insert_with(Slots::none).unite(&slots);
@@ -272,6 +275,7 @@ impl Mirror {
         let mut sum = 0;
         for Route { from, to } in self.routes(None) {
             let count = self.sink.keys_count(to).context("--to")?;
+            self.losses.query_evictions(&mut self.sink, to)?;
             let count = count.saturating_sub((to == self.marker.database).into());
             let nodes = self.upstream.primaries.nodes.iter();
             let required_counts = nodes.map(|node| match self.losses.has_evicted {
