@@ -4,6 +4,7 @@ pub(crate) mod balancing;
 pub(crate) mod compression;
 mod follow;
 mod hit_ratio;
+pub(crate) mod keys;
 pub(crate) mod moves;
 pub(crate) mod persistence;
 pub(crate) mod queues;

@@ -21,7 +21,9 @@ use scatterhoard_node::settings::units;
 use scatterhoard_node::{ClusterVersion, REDIS_VERSION, StartError};
 use scatterhoard_transfer::{EXIT_USAGE, print_text, remote};
 
-use crate::admin::{balancing, compression, persistence, queues, replicas, shard, status, top};
+use crate::admin::{
+    balancing, compression, keys, persistence, queues, replicas, shard, status, top,
+};
 use crate::args::{Command, one_line};
 use crate::config::check_config;
 use crate::config::redis_conf::arguments;
@@ -43,11 +45,15 @@ fn main() -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             print_error(&format!("{error:#}"), &args);
-            let usage = error.downcast_ref().is_some_and(SettingsError::is_usage)
-                || matches!(error.downcast_ref(), Some(StartError::Unprotected { .. }));
-            if usage { EXIT_USAGE.into() } else { ExitCode::FAILURE }
+            exit_code(&error)
         }
     }
+}
+
+fn exit_code(error: &anyhow::Error) -> ExitCode {
+    let is_usage = error.downcast_ref().is_some_and(SettingsError::is_usage)
+        || matches!(error.downcast_ref(), Some(StartError::Unprotected { .. }));
+    if is_usage { EXIT_USAGE.into() } else { ExitCode::FAILURE }
 }
 
 fn parse(args: &[OsString]) -> Result<Command, clap::Error> {
@@ -67,6 +73,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Node(args) => node::run(*args),
         Command::Status(args) => status::run(&args),
         Command::Top(args) => top::run(&args),
+        Command::Keys(args) => keys::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Ready(args) => admin::ready(&args),
         Command::Drain(args) => admin::drain(&args),

@@ -23,13 +23,14 @@ use signal_hook::consts::SIGHUP;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
-use tracing::{error, info, warn};
+use tracing::{Level, error, info, warn};
 
 use self::log::Log;
 use self::supervisor::{PidFile, Systemd};
-use crate::args::NodeArgs;
+use crate::args::{LogFormat, NodeArgs};
 use crate::config::settings::Settings;
-use crate::{allocator, print_text};
+use crate::shell::unknown_variables;
+use crate::{allocator, exit_code, print_text};
 
 /// Interval at which a long start asks systemd for another minute.
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(5);
@@ -42,16 +43,20 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<ExitCode> {
     // As Redis, a node survives SIGHUP, which a shell sends when its terminal closes. Nothing reads the flag.
     signal_hook::flag::register(SIGHUP, Arc::default()).context("cannot ignore SIGHUP")?;
     let settings = Settings::from_args(args)?;
-    let log = Log::start(&settings.log, settings.log_file.as_deref())?;
+    let log = Log::start(&settings.log, settings.log_format, settings.log_file.as_deref())?;
+    let logs_messages = settings.logs_messages();
     let has_log_file = settings.log_file.is_some();
-    run_with_log(settings, &log).inspect_err(|error| {
-        if has_log_file {
+    match run_with_log(settings, &log) {
+        Err(error) if logs_messages && tracing::enabled!(Level::ERROR) => {
             error!("{error:#}");
+            if has_log_file { Err(error) } else { Ok(exit_code(&error)) }
         }
-    })
+        result => result,
+    }
 }
 
 fn run_with_log(mut settings: Settings, log: &Log) -> anyhow::Result<ExitCode> {
+    unknown_variables::warnings().iter().for_each(|warning| warn!("{warning}"));
     settings.notices.iter().for_each(|notice| warn!("{notice}"));
     settings.config = fd_limit::apply_fd_limit(settings.config)?;
     let (files, threads) = (takeover::examine(&mut settings)?, settings.threads);
@@ -151,8 +156,10 @@ async fn run_node(
             return Err(error);
         }
     }
-    print_text(&start_message::text(&node, settings));
-    if settings.log_file.is_some() {
+    if settings.log_format == LogFormat::Text {
+        print_text(&start_message::text(&node, settings));
+    }
+    if settings.logs_messages() {
         info!(addresses = %node.addresses(), "node is up");
     }
     systemd.notify("READY=1");
@@ -174,9 +181,9 @@ async fn announce(node: &Node, settings: &Settings) -> Infallible {
     static ANNOUNCED: Once = Once::new();
     node.serving().await;
     let line = start_message::ready_line(&settings.config);
-    ANNOUNCED.call_once(|| match settings.log_file {
-        Some(_) => info!("{line}"),
-        None => print_text(&format!("{line}\n")),
+    ANNOUNCED.call_once(|| match settings.logs_messages() {
+        true => info!("{line}"),
+        false => print_text(&format!("{line}\n")),
     });
     std::future::pending().await
 }

@@ -2,4 +2,5 @@
 
 pub(crate) mod deprecated;
 pub(crate) mod generated;
+pub(crate) mod unknown_variables;
 pub(crate) mod variables;

@@ -56,6 +56,14 @@ impl Client {
         Ok(Self { stream, inbox: Inbox::new() })
     }
 
+    /// Sets the longest time without a byte. After a timeout, [`Self::receive`] can be called again.
+    ///
+    /// # Errors
+    /// The time is zero, or the socket has failed.
+    pub fn set_timeout(&mut self, timeout: Duration) -> io::Result<()> {
+        self.stream.socket().set_read_timeout(Some(timeout))
+    }
+
     /// A signal whose handler sets this flag ends the wait for a reply.
     pub fn cancel_on(&mut self, flag: Arc<AtomicBool>) {
         self.inbox.cancellation = Some(flag);

@@ -12,6 +12,7 @@ mod bench;
 mod export;
 mod generated;
 mod import;
+mod keys;
 mod node;
 mod node_flags;
 mod overview;
@@ -33,13 +34,14 @@ pub(crate) use self::bench::{BenchArgs, BenchCommand};
 pub(crate) use self::export::{ExportArgs, ExportFormat};
 pub(crate) use self::generated::{CompletionsArgs, ManArgs};
 pub(crate) use self::import::ImportArgs;
+pub(crate) use self::keys::KeysArgs;
 pub(crate) use self::node::{CheckConfigArgs, Layer, NodeArgs, ValueForm};
 pub(crate) use self::node_flags::{NodeSettings, Ports, port_offset};
 pub(crate) use self::queues::{
     DeadLetterName, QueueArgs, QueuesArgs, QueuesCommand, SelectionArgs,
 };
 pub(crate) use self::tls::TlsArgs;
-pub(crate) use self::values::{BoundedInt, LogFilter};
+pub(crate) use self::values::{BoundedInt, LogFilter, LogFormat};
 
 const UNITS: &str =
     "Times are written 200ms, 30s, 5m; sizes 512kb, 64mb, 1.5gb; limits of memory also 50%.";
@@ -88,6 +90,17 @@ pub(crate) enum Command {
     /// Keys: the left and right arrows select the column to sort by, p pauses, q quits. Tab selects the table
     /// below the members; the up and down arrows scroll it.
     Top(TopArgs),
+    /// Show what the cluster contains: prefixes, large keys and hot keys
+    ///
+    /// Estimates the memory, the number of keys and the share without a TTL for each prefix, from 20,000 random keys of each
+    /// database. A number after ± is the error that is not exceeded in 19 of 20 runs. No key counts as used by this.
+    ///
+    /// The hottest keys are those that the commands of all clients name most often during --watch. That uses MONITOR, which
+    /// slows the nodes down meanwhile, and ends early after 500,000 commands.
+    ///
+    /// It needs cluster version 6 (`hoard upgrade`). --password is that of a user, not the admin token. A restricted user
+    /// needs `%R~* +hoard.sample +hoard.topkeys +monitor +select`.
+    Keys(KeysArgs),
     /// Measure throughput and latency of any Redis server or cluster; writes keys
     ///
     /// Writes keys that start with --prefix, and deletes them at the end. The load slows down other clients, and a

@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 
 use scatterhoard_node::settings::{Config, Flag, SETTINGS, Section, Setting};
 
-use super::values::{BoundedInt, LogFilter};
+use super::values::{BoundedInt, LogFilter, LogFormat};
 use crate::config::address::{Advertised, Host, ListenAddr, RemoteAddr};
 
 const THREADS_MAX: u32 = 256;
@@ -31,6 +31,7 @@ pub(crate) struct NodeSettings {
     pub(crate) explains_protected_mode: bool,
     pub(crate) threads: usize,
     pub(crate) log: LogFilter,
+    pub(crate) log_format: LogFormat,
 }
 
 impl Default for NodeSettings {
@@ -47,6 +48,7 @@ impl Default for NodeSettings {
             explains_protected_mode: false,
             threads: 1,
             log: LogFilter::default(),
+            log_format: LogFormat::Text,
         }
     }
 }
@@ -501,5 +503,16 @@ fn process_flags() -> Vec<NodeFlag> {
         Some(&default.log.to_string()),
         Target::Value(|it, text| parse(text).map(|filter| it.log = filter)),
     );
-    vec![threads, log]
+    let log_format = NodeFlag::new(
+        Flag {
+            name: "log-format",
+            value: "text|json",
+            section: Section::Process,
+            help: "Form of the log: text, or json for one object per line, with timestamp, level, message and the \
+                   fields of the event",
+        },
+        Some("text"),
+        Target::Value(|it, text| parse(text).map(|format| it.log_format = format)),
+    );
+    vec![threads, log, log_format]
 }

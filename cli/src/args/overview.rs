@@ -9,7 +9,7 @@ use super::node_flags::{NodeFlag, Target};
 /// Each subcommand is in one group.
 const GROUPS: [(&str, &[&str]); 6] = [
     ("run a node", &["node", "check-config", "bootstrap"]),
-    ("observe a cluster", &["status", "top", "ready", "rebalance", "compression", "bench"]),
+    ("observe a cluster", &["status", "top", "keys", "ready", "rebalance", "compression", "bench"]),
     (
         "change a cluster",
         &["drain", "leave", "replicas", "partitions", "shard", "persistence", "upgrade"],

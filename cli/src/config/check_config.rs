@@ -16,6 +16,7 @@ use crate::args::{CheckConfigArgs, Layer};
 use crate::config::redis_conf;
 use crate::config::settings::{self, ConfigFile, Settings};
 use crate::output::terminal;
+use crate::shell::unknown_variables;
 use crate::{EXIT_USAGE, print_error, print_text};
 
 /// Exit code for a valid file that allows commands which would fail at a node.
@@ -26,6 +27,7 @@ type Line = Result<String, String>;
 
 pub(crate) fn run(args: CheckConfigArgs) -> anyhow::Result<ExitCode> {
     let CheckConfigArgs { file, settings: flags, directives } = args;
+    unknown_variables::warnings().iter().for_each(|it| print_error(&format!("warning: {it}"), &[]));
     let mut unavailable = Vec::new();
     let (lines, settings) = match ConfigFile::read(&file)?.followed_by(&directives)? {
         ConfigFile::Toml(text) => {

@@ -13,7 +13,7 @@ mod general;
 mod names;
 mod network;
 mod persistence;
-mod syntax;
+pub(crate) mod syntax;
 #[cfg(test)]
 mod tests;
 mod tls;

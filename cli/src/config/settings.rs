@@ -14,7 +14,7 @@ use scatterhoard_node::settings::{Config, NamedPorts};
 use serde::de::IgnoredAny;
 use toml::Spanned;
 
-use crate::args::{Layer, LogFilter, NodeArgs, NodeSettings, Ports, port_offset};
+use crate::args::{Layer, LogFilter, LogFormat, NodeArgs, NodeSettings, Ports, port_offset};
 use crate::config::address::{Advertised, Host, ListenAddr, port_beside};
 use crate::config::redis_conf;
 use crate::config::redis_conf::arguments::{self, Argument};
@@ -30,6 +30,7 @@ pub(crate) struct Settings {
     pub(crate) state_dir: Option<PathBuf>,
     pub(crate) threads: usize,
     pub(crate) log: LogFilter,
+    pub(crate) log_format: LogFormat,
     pub(crate) is_standalone: bool,
     /// `None`: stderr.
     pub(crate) log_file: Option<PathBuf>,
@@ -93,6 +94,11 @@ impl SettingsError {
 }
 
 impl Settings {
+    /// Returns true if a program reads the log, so that the messages for a terminal belong there, too.
+    pub(crate) fn logs_messages(&self) -> bool {
+        self.log_file.is_some() || self.log_format == LogFormat::Json
+    }
+
     /// Merges flags and environment variables (`args`) with the configuration file that they name. Reads that
     /// file and the secret file, and resolves the advertised host name.
     pub(crate) fn from_args(args: NodeArgs) -> Result<Self, SettingsError> {
@@ -136,6 +142,7 @@ impl Settings {
         Ok(Self {
             is_standalone: settings.is_standalone,
             skips_module_data: settings.skips_module_data,
+            log_format: settings.log_format,
             config: config(settings)?,
             state_dir,
             threads,

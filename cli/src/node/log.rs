@@ -11,9 +11,9 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
-use tracing_subscriber::{Registry, reload};
+use tracing_subscriber::{Layer as _, Registry, reload};
 
-use crate::args::LogFilter;
+use crate::args::{LogFilter, LogFormat};
 use crate::output::terminal;
 
 /// Maximum number of log lines that wait to be written. Further lines are discarded.
@@ -28,7 +28,11 @@ pub(super) struct Log {
 impl Log {
     /// Starts the log. A separate thread writes it, because a full pipe or a slow disk would stop the node, which then
     /// loses its leaderships.
-    pub(super) fn start(filter: &LogFilter, path: Option<&Path>) -> anyhow::Result<Self> {
+    pub(super) fn start(
+        filter: &LogFilter,
+        format: LogFormat,
+        path: Option<&Path>,
+    ) -> anyhow::Result<Self> {
         let builder = NonBlockingBuilder::default().buffered_lines_limit(LINES_MAX);
         let (writer, guard) = match path.map(|it| LogFile(it.to_owned())) {
             Some(file) => {
@@ -39,10 +43,15 @@ impl Log {
             }
             None => builder.finish(io::stderr()),
         };
-        let lines = tracing_subscriber::fmt::layer()
-            .fmt_fields(debug_fn(terminal::write_log_field).delimited(" "))
-            .with_writer(writer)
-            .with_ansi(path.is_none() && io::stderr().is_terminal());
+        let lines = tracing_subscriber::fmt::layer().with_writer(writer);
+        let lines = match format {
+            LogFormat::Text => lines
+                .fmt_fields(debug_fn(terminal::write_log_field).delimited(" "))
+                .with_ansi(path.is_none() && io::stderr().is_terminal())
+                .boxed(),
+            // Some events have a field named `target`.
+            LogFormat::Json => lines.json().flatten_event(true).with_target(false).boxed(),
+        };
         let (targets, filter) = reload::Layer::new(filter.targets());
         tracing_subscriber::registry().with(targets).with(lines).init();
         Ok(Self { filter, _writer: guard })

@@ -254,7 +254,7 @@ fn guard_peer_port(conf: &mut Directives, settings: &mut NodeSettings, main: IpA
     }
     let host = ports.advertise.take();
     if !main.is_loopback() {
-        let text = "HTTP and the peer port default to loopback; for nodes on other machines, add --secret-file";
+        let text = "HTTP and the peer port default to loopback; for nodes on other machines, add --secret-file FILE --advertise HOST";
         conf.differs(At::default(), text);
     }
     if main.is_unspecified()

@@ -27,7 +27,7 @@ pub(crate) fn resembles_toml(text: &[u8]) -> bool {
 }
 
 /// Splits a line. Redis uses the same quotes and escapes as in inline commands.
-pub(super) fn words(line: &[u8]) -> Result<Vec<Word>, String> {
+pub(crate) fn words(line: &[u8]) -> Result<Vec<Word>, String> {
     // With the space, a star does not begin an array.
     let request = [b" ", line, b"\n"].concat();
     match Decoder::new(Limits::DEFAULT).decode(&request) {

@@ -6,7 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use anyhow::{Context as _, anyhow, bail};
-use scatterhoard_api::ClusterStatus;
+use scatterhoard_api::{ClusterStatus, Member};
 use scatterhoard_connection::Client;
 use scatterhoard_resp::Value;
 
@@ -15,6 +15,8 @@ use super::redis_connection::RedisConnection;
 use super::{any_key, queries};
 use crate::data::transfer::reply::error_code;
 use crate::options::Contact;
+
+const FAILED: &str = "the connection to the node failed";
 
 /// A database, as clients select it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,28 +94,65 @@ impl Databases {
         self.any_key.call(words)
     }
 
+    /// The databases that may have keys.
+    #[must_use]
+    pub fn used_names(&self) -> Vec<DatabaseName> {
+        // Without this number, the sharded database is queried at each member.
+        let mut usage = self.cluster.database_usage.iter();
+        let is_unused = usage.any(|it| it.number.is_none() && it.keys == Some(0));
+        let mut names = self.names();
+        names.retain(|&it| it != DatabaseName::Sharded || !is_unused);
+        names
+    }
+
+    /// Sends a command about all keys of a database. Each reply covers other keys. An error reply is an error.
+    pub fn call_all(
+        &mut self,
+        database: DatabaseName,
+        words: &[&[u8]],
+    ) -> anyhow::Result<Vec<Value>> {
+        if database != DatabaseName::Sharded {
+            return Ok(vec![self.call(database, words)?]);
+        }
+        let members = self.alive_members();
+        let call = |member: Member| match self.cluster_port(&member)?.call(words).context(FAILED)? {
+            Value::Error(text) => bail!(text),
+            reply => Ok(reply),
+        };
+        members.into_iter().map(call).collect()
+    }
+
     /// Tries each member: a redirection may name an address that only other clients can reach.
     fn call_leader(&mut self, words: &[&[u8]]) -> anyhow::Result<Value> {
         let mut failure = anyhow!("no member leads the key at the moment");
-        for member in self.cluster.members.iter().filter(|it| it.alive) {
-            let client = match self.cluster_ports.entry(member.name.clone()) {
-                Entry::Occupied(entry) => entry.into_mut(),
-                Entry::Vacant(entry) => {
-                    match any_key::find_cluster_port(&self.contact, &self.http, member) {
-                        Ok(connection) => entry.insert(connection.into_client()),
-                        Err(error) => {
-                            failure = error;
-                            continue;
-                        }
-                    }
+        for member in self.alive_members() {
+            let client = match self.cluster_port(&member) {
+                Ok(client) => client,
+                Err(error) => {
+                    failure = error;
+                    continue;
                 }
             };
-            match client.call(words).context("the connection to the node failed")? {
+            match client.call(words).context(FAILED)? {
                 Value::Error(text) if error_code(&text) == "MOVED" => {}
                 Value::Error(text) => bail!(text),
                 reply => return Ok(reply),
             }
         }
         Err(failure)
+    }
+
+    fn alive_members(&self) -> Vec<Member> {
+        self.cluster.members.iter().filter(|it| it.alive).cloned().collect()
+    }
+
+    fn cluster_port(&mut self, member: &Member) -> anyhow::Result<&mut Client> {
+        Ok(match self.cluster_ports.entry(member.name.clone()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let connection = any_key::find_cluster_port(&self.contact, &self.http, member)?;
+                entry.insert(connection.into_client())
+            }
+        })
     }
 }

@@ -33,6 +33,12 @@ impl RedisConnection {
         Ok(connection)
     }
 
+    /// For a conversation in which the node sends without a request.
+    #[must_use]
+    pub fn into_client(self) -> Client {
+        self.client
+    }
+
     /// Sends a command and returns its reply. An error reply is an error.
     pub fn call(&mut self, words: &[&[u8]]) -> anyhow::Result<Value> {
         match self.client.call(words).context("the connection to the node failed")? {
