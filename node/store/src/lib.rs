@@ -52,6 +52,7 @@ pub use offload::overlay::{ImageTooLarge, Overlay, ReplayBudget};
 pub use offload::rehearsal::{Rehearsal, Rehearsed};
 pub use offload::slices::{MANY_KEYS_COUNT, SLICE_KEYS_COUNT};
 pub use offload::work::WriteCost;
+pub use operation::generic::TABLE_BYTES_PER_ENTRY;
 pub use operation::inspect::KeyInfo;
 pub use operation::key_move::{MoveDecision, MoveLock, MoveRecord, MovedValue};
 pub use operation::keys::{Division, Keys, keys_of_read, keys_of_write};

@@ -133,7 +133,9 @@ impl EntryScope {
 
     /// The scope for the step with this number.
     pub(crate) fn of_step(self, number: u64) -> Self {
-        Self { version: self.version + number, step_number: self.step_number + number, ..self }
+        // Images have the access statistics, and those of the first version keep their bytes.
+        let steps_count = if self.entry_version == EntryVersion::V1 { 0 } else { number };
+        Self { version: self.version + number, step_number: self.step_number + steps_count, ..self }
     }
 }
 
@@ -546,7 +548,9 @@ impl Store {
         }
         let (stamp, settings) = (scope.stamp, (self.seed, self.value_bytes_max));
         let before = self.totals_of(at);
+        let mut has_changed = false;
         let on_change = &mut |key: &[u8], hash, change| {
+            has_changed = true;
             self.watches.iter_mut().for_each(|it| it.record_change(hash, change));
             self.awaited.iter_mut().for_each(|it| it.record_change(key, hash));
         };
@@ -560,6 +564,9 @@ impl Store {
         let Writer { emptied_key, hash_min, .. } = writer;
         self.update_totals(at, before);
         self.sample_write(at, write, hash_min);
+        if !has_changed {
+            keys_of_write(write).for_each(|key| self.note_use(key, stamp));
+        }
         if self.compression.is_some() {
             self.schedule_compression(at, write);
         }

@@ -104,3 +104,28 @@ fn each_use_in_a_pipeline_counts_for_the_frequency() {
         }
     }
 }
+
+#[test]
+fn a_write_that_only_reads_a_key_is_a_use_of_it() {
+    for nodes_count in [1, 3] {
+        let cluster = &mut cluster(nodes_count, Policy::NoEviction);
+        assert_eq!(cluster.send_once(1, "SET {t}k v"), "OK");
+        send_per_key(cluster, 20_000, |at| format!("SADD {{t}}large m{at}"));
+        for (commands, key) in [
+            ("SET {t}k w NX GET", "k"),
+            ("PERSIST {t}k", "k"),
+            ("EXPIRE {t}k 100 XX", "k"),
+            ("MSETNX {t}k w {t}other w", "k"),
+            ("MULTI\nSETNX {t}k w\nGET {t}k\nEXEC", "k"),
+            ("EVAL redis.call('PERSIST',KEYS[1])return(redis.call('GET',KEYS[1])) 1 {t}k", "k"),
+            ("COPY {t}k {t}copy REPLACE", "k"),
+            ("COPY {t}k {t}copy REPLACE", "copy"),
+            ("RENAME {t}copy {t}renamed", "renamed"),
+            ("SUNIONSTORE {t}union {t}large", "large"),
+        ] {
+            cluster.wait(MINUTE / 20);
+            cluster.send_once(1, commands);
+            assert!(number(cluster, 1, &format!("OBJECT IDLETIME {{t}}{key}")) <= 1, "{commands}");
+        }
+    }
+}

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use scatterhoard_ring::Slot;
 
-use crate::table::access::Access;
+use crate::table::access::{Access, Counting};
 use crate::table::item::Item;
 use crate::table::key_hash::KeyHash;
 use crate::table::reader::Reader;
@@ -70,6 +70,15 @@ impl KnownUses {
     }
 }
 
+/// Records a use of an item that a write has only read, moved or copied. One use in this second suffices: the write may count
+/// it, too.
+pub(crate) fn note_use(item: &Item, counting: Counting, now: UnixMillis) {
+    let access = item.access();
+    if access.is_before_second_of(now) {
+        item.set_access(counting.touched(access, access.0.into(), now));
+    }
+}
+
 impl Reader<'_> {
     /// The reply of `OBJECT IDLETIME`.
     pub(crate) fn idle_secs(&self, item: &Item) -> u64 {
@@ -95,6 +104,15 @@ impl Writer<'_> {
 }
 
 impl Store {
+    /// As [`note_use`], if the key exists.
+    pub(crate) fn note_use(&self, key: &[u8], now: UnixMillis) {
+        if let Some(at) = self.slot_index(Slot::for_key(key))
+            && let Some(item) = self.slots[at].find(KeyHash::new(key, self.seed), key)
+        {
+            note_use(item, self.counting(), now);
+        }
+    }
+
     /// Records that this replica serves the reads from now on.
     pub fn note_leadership(&mut self, now: UnixMillis) {
         self.uses.since = now;

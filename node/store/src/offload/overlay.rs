@@ -164,6 +164,7 @@ impl Overlay {
         if !self.keys.insert(hash, key) || self.is_flushed {
             return;
         }
+        store.note_use(key, self.scope.stamp);
         let reader = store.reader(Tables::Store(store), self.scope.stamp);
         let Some(mut parts) = reader.find(key).map(Item::parts) else { return };
         if write.describe().value == ValueUse::Ignored {

@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use crate::collection::Collection;
 use crate::collection::replies::integer;
 use crate::log::codec::FieldReader;
+use crate::observe::uses::note_use;
 use crate::observe::watch::Change;
 use crate::snapshot::decode_item;
 use crate::table::item::{Item, ItemParts, ValueKind};
@@ -18,8 +19,8 @@ use crate::{CorruptEntry, ExpireCondition, Expiry, OpError, Reply, TtlForm};
 /// Redis stores strings up to this length together with their header (`embstr`).
 const EMBEDDED_BYTES_MAX: usize = 44;
 
-/// A pointer to the item and one byte of its hash.
-const TABLE_BYTES_PER_ENTRY: usize = 9;
+/// The memory of a key in its table: a pointer to the item and one byte of its hash.
+pub const TABLE_BYTES_PER_ENTRY: usize = 9;
 
 impl Writer<'_> {
     pub(crate) fn delete(&mut self, keys: &[&[u8]]) -> Reply<'static> {
@@ -49,6 +50,7 @@ impl Writer<'_> {
         // The target first: removing an expired item there would move the source.
         let target_exists = self.find_key(to).value_at.is_some();
         let source = self.find_key(from).value_at.ok_or(OpError::NoSuchKey)?;
+        note_use(self.table.item(source), self.counting, self.stamp);
         if from != to && !(only_if_absent && target_exists) {
             self.table.revoke_lease(from);
             (self.on_change)(from, KeyHash::new(from, self.seed), Change::Content);
@@ -69,6 +71,7 @@ impl Writer<'_> {
         if target.value_at.is_some() && !replace {
             return Ok(Reply::Int(0));
         }
+        note_use(self.table.item(source), self.counting, self.stamp);
         let source = self.table.item(source).unshared();
         self.put_parts(to, source.parts());
         Ok(Reply::Int(1))

@@ -113,6 +113,11 @@ impl Access {
         ((self.0 & !0xff).wrapping_sub(other.0 & !0xff)).cast_signed() > 0
     }
 
+    /// Returns true if the last use was before this second.
+    pub(crate) fn is_before_second_of(self, now: UnixMillis) -> bool {
+        Self::fresh(now).is_later_than(self)
+    }
+
     /// Milliseconds since the last use, with [`Counting::Hits`].
     pub(crate) fn idle_ms(self, now: UnixMillis) -> u64 {
         let used_ms = (u64::from(self.0 & TICK_MASK) * 1000) >> TICK_BITS;

@@ -53,6 +53,7 @@ impl Scratch {
     ) -> Self {
         let (seed, mut table) = (store.seed, SlotTable::new(store.seed));
         for key in keys {
+            store.note_use(key, scope.stamp);
             let (source, hash) = (store.slot_table(Slot::for_key(key)), KeyHash::new(key, seed));
             let item = source.find(hash, key).filter(|item| source.is_live(item, scope.stamp));
             if let Some(item) = item.filter(|_| table.locate(hash, key).is_none()) {

@@ -101,7 +101,7 @@ pub(super) fn read(
             let delivered_at = editor.stamp.millis();
             let pending = Pending { consumer: consumer.number, delivered_at, deliveries_count: 1 };
             for &(id, deliveries_count) in &idle {
-                let deliveries_count = deliveries_count.wrapping_add(1);
+                let deliveries_count = deliveries_count.saturating_add(1).min(i64::MAX as u64);
                 editor.put_pending(group, id, Pending { deliveries_count, ..pending });
             }
             if !delivery.needs_acknowledgement {
