@@ -32,6 +32,7 @@ pub(crate) mod sweeper;
 pub(crate) mod unlogged;
 pub(crate) mod uses;
 pub(crate) mod wait_queue;
+pub(crate) mod work_timer;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
@@ -55,6 +56,7 @@ use crate::partition::listener::{ReplicaListener, TrackingId};
 use crate::partition::long_work::LongWrites;
 use crate::partition::memory::ReplicaMemory;
 use crate::partition::state_machine::PartitionStateMachine;
+use crate::partition::work_timer::WorkTimer;
 use crate::peer::forward::{Fence, LeaderTerm};
 use crate::rng::Rng;
 use crate::shared::Shared;
@@ -64,7 +66,7 @@ use crate::shared::Shared;
 const QUEUE_COUNT_MAX: usize = 16_384;
 
 /// One byte of small writes takes about as long as filling this many bytes of memory.
-const WORK_PER_BYTE: usize = 64;
+pub(crate) const WORK_PER_BYTE: usize = 64;
 
 /// Interval between checks whether a late write still gets more time.
 const LATE_WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -489,6 +491,11 @@ impl Partition {
         }
         let cost = self.store.lock().write_cost(write);
         (weight(write) + cost.work_bytes / WORK_PER_BYTE, cost.reply_bytes)
+    }
+
+    /// See [`WorkTimer::start`].
+    pub(crate) fn start_work_timer(&self) -> WorkTimer {
+        self.state_machine.work_timer.start()
     }
 
     /// Bytes to evict, so that this node and the followers' nodes have enough memory.

@@ -35,6 +35,7 @@ use crate::partition::reshape;
 use crate::partition::routing_table;
 use crate::partition::start_time;
 use crate::partition::state_machine::PartitionStateMachine;
+use crate::partition::work_timer::WorkTimer;
 
 /// Interval between checks of the replicas that are no longer in the cluster map.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -393,6 +394,7 @@ pub(crate) async fn open_partition(
         installed_index: 0.into(),
         applied_ms_min: u64::MAX.into(),
         long_writes: Arc::default(),
+        work_timer: WorkTimer::default(),
         wait_queue: Mutex::default(),
     });
     let spec = spec_of(core, map, GroupId::Partition(id), generation, replica);

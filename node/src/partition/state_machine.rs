@@ -24,6 +24,7 @@ use crate::partition::memory::ReplicaMemory;
 use crate::partition::received_snapshot::ReceivedSnapshot;
 use crate::partition::sweeper::Sweeper;
 use crate::partition::wait_queue::{Now, WaitQueue};
+use crate::partition::work_timer::WorkTimer;
 use crate::pubsub::PubSub;
 use crate::stats::Stats;
 
@@ -45,6 +46,7 @@ pub(crate) struct PartitionStateMachine {
     /// The time of the oldest entry for [`StateMachine::take_applied_age`], or `u64::MAX`.
     pub(crate) applied_ms_min: AtomicU64,
     pub(crate) long_writes: Arc<LongWrites>,
+    pub(crate) work_timer: WorkTimer,
     /// Locked after the store.
     pub(crate) wait_queue: Mutex<WaitQueue>,
 }
@@ -53,9 +55,10 @@ impl PartitionStateMachine {
     /// Runs the rehearsal of an entry on another thread, and gives its result to the store.
     pub(super) fn rehearse(&self, rehearsal: Rehearsal, entry: Bytes) -> BoxFuture<'static, ()> {
         let (store, guard) = (Arc::clone(&self.store), self.long_writes.begin());
+        let timer = self.work_timer.start();
         Box::pin(async move {
             off_loop(move || {
-                let rehearsed = rehearsal.run(&entry);
+                let rehearsed = timer.time(|| rehearsal.run(&entry));
                 let unused = store.lock().accept_rehearsed(rehearsed);
                 drop(unused);
             })
@@ -134,8 +137,8 @@ impl StateMachine for PartitionStateMachine {
         if has_listener && self.listener.needs_expired_keys() {
             store.record_expired_keys();
         }
-        store
-            .apply_with(index, payload, each)
+        self.work_timer
+            .time(|| store.apply_with(index, payload, each))
             .map_err(|_| Corrupt("entry of a partition's log"))?;
         // A read that sees this entry must not see a key that had expired for it.
         if needs_result {
@@ -172,7 +175,7 @@ impl StateMachine for PartitionStateMachine {
             return None;
         }
         store.record_events(filter());
-        let has_executed = store.execute_slice(index, payload, None);
+        let has_executed = self.work_timer.time(|| store.execute_slice(index, payload, None));
         self.pubsub.notify(self.partition, &store.take_events());
         has_executed.then(|| self.pause_between_slices())
     }

@@ -131,7 +131,9 @@ impl Partition {
         let entry = LogEntry::parse(entry).ok().filter(|entry| !entry.needs_index())?;
         let mut store = self.store.lock();
         (self.may_skip_log(&store) && !store.is_long_entry(&entry)).then(|| {
-            let replies = self.change(&mut store, |store| store.apply_unlogged(&entry));
+            let timer = &self.state_machine.work_timer;
+            let replies =
+                self.change(&mut store, |store| timer.time(|| store.apply_unlogged(&entry)));
             replies.map_err(|_| WriteError::InDoubt)
         })
     }

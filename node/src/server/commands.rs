@@ -391,7 +391,7 @@ impl ConnectionState {
         let began = Instant::now();
         let (port, database) = (self.client.origin, DatabaseChoice::Selected(self.database));
         keyspace::serve_command(&self.core, port, database, &command, self.protocol, out).await;
-        self.record_single(began);
+        self.record_single(began, slowlog::examines_many_keys(&command));
     }
 
     /// Serves a command about the node or the cluster.
@@ -401,8 +401,9 @@ impl ConnectionState {
         out: &mut Vec<u8>,
     ) -> NextAction {
         let began = Instant::now();
+        let may_be_slow = !matches!(command, ServerCommand::Script(_));
         let next = self.serve_node(command, out).await;
-        self.record_single(began);
+        self.record_single(began, may_be_slow);
         next
     }
 
@@ -440,8 +441,9 @@ impl ConnectionState {
         self.record_batch(duration);
     }
 
-    /// Records the time of the current command, which was served alone since `began`.
-    pub(super) fn record_single(&mut self, began: Instant) {
+    /// Records the time of the current command, which was served alone since `began`. Unless it `may_be_slow`
+    /// by its own work, which nobody else has timed, the slow log takes this time for a wait.
+    pub(super) fn record_single(&mut self, began: Instant, may_be_slow: bool) {
         let now = Instant::now();
         let duration = now.saturating_duration_since(began);
         let before = began.saturating_duration_since(self.began);
@@ -455,8 +457,10 @@ impl ConnectionState {
         if own.is_some() {
             self.requests.end = own_request.start;
         }
+        let has_waited = self.slow.has_waited;
         self.record_batch(before);
         if let Some(number) = own {
+            self.slow.has_waited = has_waited && !may_be_slow;
             self.requests = own_request;
             self.runs.push(CommandRun { number, count: 1 });
             self.record_batch(duration);

@@ -47,9 +47,9 @@ fn check(cluster: &Cluster) {
             let mut client = open(addr);
             let mut others = Vec::from_iter(addrs.iter().map(open));
             client.send_raw(request).expect("the node reads");
-            // The first round may overtake the script, and the second one waits for it.
-            for _ in 0..2 {
-                let write = commands("INCR {k}n", 1);
+            // The first command may overtake the script, and the second one waits for it.
+            for waiting in ["INCR {k}n", if node == 0 { "FLUSHDB" } else { "INCR {k}n" }] {
+                let write = commands(waiting, 1);
                 others.iter_mut().for_each(|it| it.send_raw(&write).expect("the node reads"));
                 others.iter_mut().for_each(|it| drop(it.receive().expect("the node answers")));
             }
@@ -65,6 +65,28 @@ fn check(cluster: &Cluster) {
 fn only_the_script_is_slow_and_not_the_commands_that_wait_for_it() {
     for nodes_count in [1, 3] {
         check(&Cluster::with_flags(nodes_count, &["--slow-threshold", "900ms"]));
+    }
+}
+
+#[test]
+fn a_write_to_many_elements_has_its_time_through_every_node() {
+    let members = Vec::from_iter((0..10_000).map(|it| it.to_string())).join(" ");
+    for nodes_count in [1, 3] {
+        let cluster = Cluster::with_flags(nodes_count, &["--slow-threshold", "100us"]);
+        for addr in cluster.any_key_addrs() {
+            let mut server = Server::open(addr, 0);
+            for line in [
+                &format!("SADD {{k}}set {members}"),
+                "SUNIONSTORE {k}union {k}set",
+                "COPY {k}set {k}copy DB 1 REPLACE",
+                "SPOP {k}set 9000",
+            ] {
+                server.run(line);
+                let names = take_names(&cluster).join(" ");
+                let name = line.split(' ').next().expect("a word");
+                assert_eq!(names.matches(name).count(), 1, "{name} in {names}");
+            }
+        }
     }
 }
 

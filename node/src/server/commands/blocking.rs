@@ -161,12 +161,7 @@ impl Blocking<'_> {
                 Some(Turn::Ready) => Next::Attempt,
                 None if must_end => Next::Attempt,
                 Some(Turn::Wait) if must_end => Next::End(UnblockMode::Timeout),
-                Some(Turn::Wait) => {
-                    match self.wait(&mut blocked, seen, self.renewal_interval(), deadline).await {
-                        Next::Renew if Box::pin(self.has_idle_entry()).await => Next::Attempt,
-                        next => next,
-                    }
-                }
+                Some(Turn::Wait) => self.wait_in_queue(&mut blocked, seen, deadline).await,
                 None => self.wait(&mut blocked, seen, RETRY_INTERVAL, deadline).await,
             };
             match next {
@@ -195,6 +190,19 @@ impl Blocking<'_> {
             } else if turn.is_some() {
                 stage = Stage::Renewal;
             }
+        }
+    }
+
+    /// Waits for a turn, or until the leader must be asked again.
+    async fn wait_in_queue(
+        &self,
+        blocked: &mut BlockedClient<'_>,
+        seen: (Option<Epoch>, &Route),
+        deadline: Option<Instant>,
+    ) -> Next {
+        match self.wait(blocked, seen, self.renewal_interval(), deadline).await {
+            Next::Renew if Box::pin(self.has_idle_entry()).await => Next::Attempt,
+            next => next,
         }
     }
 

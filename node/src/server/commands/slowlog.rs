@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
-use scatterhoard_command::{LatencyCommand, SlowLogCommand, resolve, slow_log_words};
+use scatterhoard_command::{
+    Invalidate, KeyspaceCommand, LatencyCommand, SlowLogCommand, resolve, slow_log_words,
+};
 use scatterhoard_resp::{Decoded, Decoder, Encoder};
 use scatterhoard_ring::Feature;
 
@@ -27,6 +29,25 @@ pub(crate) struct Unlogged {
     pub(crate) timed: VecDeque<batch::SlowCommand>,
     /// Positions in the request buffer, with the average time of the commands there.
     batches: Vec<(Range<usize>, Duration)>,
+}
+
+/// A page of a scan with at most this count is short.
+const SHORT_SCAN_COUNT_MAX: u64 = 1000;
+
+pub(super) fn examines_many_keys(command: &KeyspaceCommand<'_>) -> bool {
+    match command {
+        KeyspaceCommand::Scan(scan) => scan.count > SHORT_SCAN_COUNT_MAX,
+        KeyspaceCommand::Invalidate(it) => matches!(it, Invalidate::Prefix { .. }),
+        KeyspaceCommand::Keys { .. }
+        | KeyspaceCommand::Queues { .. }
+        | KeyspaceCommand::TopKeys { .. }
+        | KeyspaceCommand::Sample { .. } => true,
+        KeyspaceCommand::Count
+        | KeyspaceCommand::RandomKey
+        | KeyspaceCommand::Flush(_)
+        | KeyspaceCommand::FlushAll(_)
+        | KeyspaceCommand::Inspect { .. } => false,
+    }
 }
 
 impl ConnectionState {

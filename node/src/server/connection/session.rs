@@ -206,7 +206,7 @@ impl Session {
                 let long_since = self.batch.round.has_long_command.then(Instant::now);
                 self.finish_batch(buffer).await;
                 if let Some(began) = long_since {
-                    self.control.record_single(began);
+                    self.control.record_single(began, false);
                 }
                 if self.flush_until(Until::MayExecute).await.is_err() {
                     return (at, Stop::End(End::Closed));
@@ -368,7 +368,9 @@ impl Session {
             }
             Command::Database(command) => {
                 let (core, context) = (self.control.core(), self.context());
+                let began = Instant::now();
                 Box::pin(copy::serve(core, context, (args, command), &mut self.out)).await;
+                self.control.record_single(began, true);
                 self.control.count_error_reply(&self.out[before..]);
                 NextAction::Continue
             }

@@ -230,7 +230,7 @@ impl ForwardedReplies {
             self.refused |= matches!(outcome, Outcome::NotDone);
             self.has_failed |= !matches!(outcome, Outcome::Done(_) | Outcome::Redirect(_));
             self.response.push(outcome, &mut replies, length);
-            if !times.is_empty() {
+            if !times.is_empty() && outcome != Outcome::NotDone {
                 CommandTime::of_request(&times, request)
                     .iter()
                     .for_each(|&it| self.response.push_time(it));

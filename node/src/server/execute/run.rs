@@ -9,6 +9,7 @@
 //! rolled back, and repeated in the next batch with its own limits.
 
 mod completion;
+mod heavy_steps;
 mod reads;
 mod returned_keys;
 
@@ -22,6 +23,7 @@ use scatterhoard_store::{EXPANSION_COST, LeaseToken, Overlay, Read, Write};
 
 pub(crate) use self::completion::complete_runs;
 use self::completion::{Results, Submitted};
+use self::heavy_steps::{HEAVY_WEIGHT_MIN, HeavySteps};
 use self::returned_keys::{ReturnedKeys, returns_bucket};
 use super::job_request::{JobRequest, Request};
 use super::local_read::LocalRead;
@@ -31,6 +33,7 @@ use crate::outcome::ReplyKind;
 use crate::partition::admission::Admitted;
 use crate::partition::unlogged::unlogged_work_bytes;
 use crate::partition::{Partition, weight};
+use crate::peer::forward::CommandTime;
 use crate::server::errors::ErrorReply;
 use crate::server::request_limits::fits_into_log;
 use crate::stats::Lookups;
@@ -95,6 +98,9 @@ struct Work {
     positions: Vec<u32>,
     submitted: Option<Submitted>,
     results: Results,
+    has_submitted: bool,
+    heavy_steps: HeavySteps,
+    times: Vec<CommandTime>,
 }
 
 impl Run {
@@ -293,6 +299,9 @@ impl Run {
         let (partition, work) = (&self.partition, self.work.get_or_insert_default());
         let (write, before) = (admitted.write(), work.sequence.steps.bytes());
         let (weight, reply_bytes) = partition.cost(write);
+        if weight + bytes >= HEAVY_WEIGHT_MIN {
+            work.heavy_steps.add(partition, work.sequence.len(), write, weight, bytes);
+        }
         // The estimate does not know the elements that earlier steps add.
         let weight = weight + if write.depends_on_size() { before / 8 } else { 0 };
         work.creates_collection |= write.creates_collection();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use scatterhoard_command::Glob;
 use scatterhoard_ring::{Slot, SlotRange};
 use scatterhoard_store::{
@@ -70,10 +71,7 @@ pub(super) async fn execute(
         }
         KeyspaceRequest::Limited { .. } => unreachable!("a request is limited once"),
         KeyspaceRequest::Invalidate(InvalidateScope::Tags(tags)) => {
-            let mut steps = Vec::new();
-            tags.iter().for_each(|tag| encode_invalidate_tag(&mut steps, slots, tag));
-            let changed = change(partition, steps, tags.len(), deadline).await;
-            changed.map(|_| KeyspaceReply::Invalidated(0))
+            invalidate_tags(partition, slots, tags, deadline).await
         }
         KeyspaceRequest::Invalidate(InvalidateScope::Prefix(prefix)) => {
             invalidate_prefix(core, (partition, slots), prefix, deadline).await
@@ -99,6 +97,17 @@ pub(super) async fn execute(
             sample(core, partition, deadline, *share).await.map(KeyspaceReply::Sample)
         }
     }
+}
+
+async fn invalidate_tags(
+    partition: &Partition,
+    slots: SlotRange,
+    tags: &[Bytes],
+    deadline: Instant,
+) -> Result<KeyspaceReply, KeyspaceError> {
+    let mut steps = Vec::new();
+    tags.iter().for_each(|tag| encode_invalidate_tag(&mut steps, slots, tag));
+    change(partition, steps, tags.len(), deadline).await.map(|_| KeyspaceReply::Invalidated(0))
 }
 
 /// Linearizable read of a partition that this node leads: under the lease, or confirmed by a quorum.

@@ -1,6 +1,6 @@
 //! The slow commands of a batch. The time of the batch does not show them: it includes the wait for other clients and nodes.
 //!
-//! The leader times each request of a job, and the command that ends a round because it is long. All others are short.
+//! The leader times each request of a job, heavy writes, and the read that ends a round because it is long. All others are short.
 
 use std::time::Duration;
 
@@ -57,14 +57,15 @@ impl Batch {
         }
     }
 
-    /// Gives the time of the round to its last command, if that has filled it alone.
+    /// Gives the time of the round to its last command, if that is a read that has filled it alone.
     #[cold]
     fn time_last_part(&mut self) {
         let Some((last, earlier)) = self.parts.split_last() else { return };
         let reply_bytes = last.ready_end - earlier.last().map_or(0, |it| it.ready_end);
         let is_long = match last.kind {
-            // The others are in a job.
-            PartKind::Queued { is_counted, .. } => is_counted && self.round.has_long_command,
+            PartKind::Queued { run, .. } => {
+                self.round.has_long_command && !self.runs[run].has_submitted()
+            }
             PartKind::Ready | PartKind::Leased { .. } => reply_bytes >= READY_BYTES_MAX,
             PartKind::Remote { .. }
             | PartKind::Near { .. }

@@ -31,7 +31,6 @@ pub(super) struct Submitted {
 pub(super) enum Results {
     OfSteps(IntoIter<Reply<'static>>),
     Listed(IntoIter<CommandResult>),
-    OfJob(IntoIter<CommandResult>, Vec<CommandTime>),
 }
 
 impl Default for Results {
@@ -66,6 +65,7 @@ impl Run {
         let forwarded = peer.map(|peer| self.partition.forwarded_writes(&peer.fence, positions));
         let (count, source) =
             (sequence.len(), Source { writer: round.context.requester.writer, forwarded });
+        work.has_submitted = true;
         work.submitted = Some(if sequence.is_job() {
             let effects = sequence.effects();
             let (pending, results) = evaluation::submit(round, &self.partition, sequence, source);
@@ -75,12 +75,14 @@ impl Run {
         });
     }
 
-    /// The times of the queued commands, if they were a job.
+    /// The times of the queued commands that were timed.
     pub(crate) fn times(&self) -> &[CommandTime] {
-        match self.work.as_ref().map(|work| &work.results) {
-            Some(Results::OfJob(_, times)) => times,
-            Some(Results::OfSteps(_) | Results::Listed(_)) | None => &[],
-        }
+        self.work.as_ref().map_or(&[], |work| &work.times)
+    }
+
+    /// Returns true if its queued commands are writes or a job.
+    pub(crate) fn has_submitted(&self) -> bool {
+        self.work.as_ref().is_some_and(|work| work.has_submitted)
     }
 
     /// Takes the result of the next command that was [queued](super::Joined::Queued).
@@ -88,7 +90,7 @@ impl Run {
     pub(crate) fn next_result(&mut self) -> CommandResult {
         let next = self.work.as_mut().and_then(|work| match &mut work.results {
             Results::OfSteps(replies) => replies.next().map(CommandResult::Plain),
-            Results::Listed(results) | Results::OfJob(results, _) => results.next(),
+            Results::Listed(results) => results.next(),
         });
         next.unwrap_or(CommandResult::NOT_DONE)
     }
@@ -118,7 +120,7 @@ pub(crate) async fn complete_runs(
             let Some(submitted) = &mut work.submitted else { continue };
             let outcome = submitted.pending.outcome().await;
             let Some(Submitted { count, job, .. }) = work.submitted.take() else { continue };
-            work.results = results_after(outcome, count, job);
+            work.results = results_after(work, outcome, count, job);
         }
     };
     tokio::select! {
@@ -130,7 +132,7 @@ pub(crate) async fn complete_runs(
     for work in works(runs) {
         let Some(Submitted { pending, count, job }) = work.submitted.take() else { continue };
         let outcome = pending.stop_waiting(deadline);
-        stopped.push(async move { work.results = results_after(outcome.await, count, job) });
+        stopped.push(async move { work.results = results_after(work, outcome.await, count, job) });
     }
     Box::pin(join_all(stopped)).await;
 }
@@ -147,16 +149,22 @@ async fn complete_reads(round: &Round, run: &mut Run) {
     }
 }
 
+/// Also gives the work its times.
 fn results_after(
+    work: &mut Work,
     outcome: Result<Vec<Reply<'static>>, WriteError>,
     count: usize,
     job: Option<(PendingResults, Vec<Effect>)>,
 ) -> Results {
     let (error, effects) = match (outcome, job) {
-        (Ok(replies), None) => return Results::OfSteps(replies.into_iter()),
+        (Ok(replies), None) => {
+            work.times = work.heavy_steps.take_times();
+            return Results::OfSteps(replies.into_iter());
+        }
         (Ok(_), Some((results, effects))) => match results.take() {
             Some(JobResults { results, times }) => {
-                return Results::OfJob(results.into_iter(), times);
+                work.times = times;
+                return Results::Listed(results.into_iter());
             }
             None => (WriteError::InDoubt, effects),
         },
