@@ -258,8 +258,10 @@ fn evictions_prevent_the_cutover_through_every_node() {
     source.run_each(1000, |i| format!("SET key{i} {i:010000} EX 9000"));
     // One node leads, one follows, and one has no replica.
     let flags = "--maxmemory 4mb --maxmemory-policy volatile-lru --replicas 2 --partitions 1";
-    for node in 0..3 {
+    let rules = ["+hoard.sample", "-hoard.sample"];
+    for (node, rule) in (0..3).flat_map(|node| rules.map(|it| (node, it))) {
         let cluster = Cluster::with_flags(3, &Vec::from_iter(flags.split(' ')));
+        Server::open(cluster.any_key_addrs()[node], 0).run(&format!("ACL SETUSER default {rule}"));
         let output =
             import(redis.addr(), cluster.any_key_addrs()[node], &["--follow", "--cutover"]);
         assert_fails(&output, 1, "of at least 1000 keys");

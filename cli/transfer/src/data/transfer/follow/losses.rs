@@ -22,7 +22,7 @@ pub(super) struct Losses {
     last: Option<ServerInfo>,
     /// The evictions from each database of the target, and the time of their query.
     evicted_counts: BTreeMap<u32, (i64, Instant)>,
-    /// True if the target has evicted keys during the import.
+    /// True if the target has evicted keys during the import, or may have done so unnoticed.
     pub(super) has_evicted: bool,
 }
 
@@ -54,8 +54,18 @@ impl Losses {
             return Ok(());
         }
         sink.select(database)?;
-        // A target before cluster version 6 lacks the command, and a user may lack the permission.
-        let count = evicted_count(&sink.call(&[b"HOARD.SAMPLE", b"0"])?).unwrap_or(0);
+        let count = match evicted_count(&sink.call(&[b"HOARD.SAMPLE", b"0"])?) {
+            Some(count) => count,
+            None if may_evict_elsewhere(sink)? => {
+                warn(
+                    "the target may evict keys (--maxmemory), and HOARD.SAMPLE needs a permission or cluster version 6; \
+                     the cutover fails if keys are missing, also expired ones",
+                );
+                self.has_evicted = true;
+                return Ok(());
+            }
+            None => 0,
+        };
         let before = self.evicted_counts.insert(database, (count, Instant::now()));
         if before.is_some_and(|(before, _)| count > before) {
             self.record_eviction();
@@ -68,6 +78,15 @@ impl Losses {
             warn("the target evicts keys (--maxmemory); the cutover fails if some are missing");
         }
     }
+}
+
+/// Returns true if the target has a policy that evicts, and further nodes.
+fn may_evict_elsewhere(sink: &mut Sink) -> anyhow::Result<bool> {
+    let info = ServerInfo::parse(sink.call(&[b"INFO", b"memory", b"cluster"])?)?;
+    let addresses = info.field("any_key_addresses");
+    Ok(info.field("maxmemory") != "0"
+        && info.field("maxmemory_policy") != "noeviction"
+        && (addresses.is_empty() || addresses.contains(',')))
 }
 
 fn evicted_count(reply: &Value) -> Option<i64> {
