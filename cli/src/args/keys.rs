@@ -20,7 +20,7 @@ pub(crate) struct KeysArgs {
     #[arg(long, value_name = "N", default_value = "8")]
     pub(crate) depth: BoundedInt<1, 64>,
 
-    /// The characters that end a segment
+    /// The characters that end a segment, in ASCII
     #[arg(long, value_name = "CHARACTERS", default_value = ":/|#._-", allow_hyphen_values = true)]
     pub(crate) separators: String,
 

@@ -1,5 +1,4 @@
 //! `hoard keys`, as an operator uses it.
-#![expect(clippy::disallowed_methods, reason = "clients outside the cluster have real threads")]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use anyhow::Context as _;
 use scatterhoard_command::KeyspaceCommand;
 use scatterhoard_resp::Value;
+use scatterhoard_store::TABLE_BYTES_PER_ENTRY;
 
 use crate::remote::databases::{DatabaseName, Databases};
 
@@ -71,7 +72,7 @@ impl Contents {
             let [Value::Bulk(key), bytes, has_ttl] = &parts[..] else { return None };
             self.observations.push(Observation {
                 key: key.clone(),
-                memory_bytes: number(bytes)?,
+                memory_bytes: memory(bytes)?,
                 has_ttl: Some(number(has_ttl)? == 1),
                 weight,
                 draws_count,
@@ -85,7 +86,7 @@ impl Contents {
         let Value::Array(keys) = field(reply, "largest")? else { return None };
         for item in keys {
             let Value::Bulk(key) = field(item, "key")? else { return None };
-            self.largest.push((key.clone(), number(field(item, "memory-bytes")?)?));
+            self.largest.push((key.clone(), memory(field(item, "memory-bytes")?)?));
         }
         Some(())
     }
@@ -118,6 +119,11 @@ fn field<'v>(reply: &'v Value, name: &str) -> Option<&'v Value> {
         Value::Array(items) => items.chunks(2).find(|it| has_name(&it[0]))?.get(1),
         _ => None,
     }
+}
+
+/// The memory of a key as in `MEMORY USAGE`, which includes its place in the table.
+fn memory(value: &Value) -> Option<u64> {
+    Some(number(value)? + TABLE_BYTES_PER_ENTRY as u64)
 }
 
 fn number(value: &Value) -> Option<u64> {
