@@ -15,6 +15,9 @@ const TAGS: [&str; 3] = ["a", "b", "c"];
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(700);
 
+/// A new leader of the controller removes nobody for three seconds, and may be elected only after the pause of the old one.
+const ELECTION_INTERVAL_MIN: Duration = Duration::from_millis(5500);
+
 /// Short, because a write delays the next act.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -35,7 +38,7 @@ impl Run<'_> {
             }
             if self.next_election_at.is_some_and(|it| it <= now) {
                 self.pause_leader(ORIGINALS);
-                self.next_election_at = Some(now + self.setup.time(70));
+                self.next_election_at = Some(now + self.setup.time(70).max(ELECTION_INTERVAL_MIN));
             }
             if self.next_round_at <= now {
                 (0..self.sides.len()).for_each(|side| self.round(side));
