@@ -59,6 +59,8 @@ const VALUES: &[(&str, &str, &str)] = &[
     ("divide-plain-multi", "Yes", "yes"),
     ("any-key-order", "Strict", "strict"),
     ("roles", "One-Master", "one-master"),
+    ("info-addresses", "No", "no"),
+    ("slow-threshold", "20000", "20000"),
 ];
 
 #[derive(Clone, Copy, Debug)]
@@ -154,7 +156,7 @@ fn config_set_changes_a_setting_or_refuses() {
     }
     let expected = "transfer-rate maxmemory maxmemory-policy pending-max max-clients tcp-keepalive timeout \
                     notify-keyspace-events activedefrag compression noeviction-databases lost-majority \
-                    divide-plain-multi";
+                    divide-plain-multi info-addresses slow-threshold";
     assert_eq!(changed.join(" "), expected);
     assert!(config(&machine, "SET replicas 5").ends_with("use `hoard replicas`"));
 }

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use scatterhoard_cluster::{Responder, SystemNet};
 use scatterhoard_pending::{RequestV2, WorkerId};
 use scatterhoard_resp::{Args, Decoded, Protocol};
@@ -17,9 +16,10 @@ use super::*;
 use crate::clock::SystemClock;
 use crate::config::Config;
 use crate::node::{Environment, Node};
+use crate::outcome::Outcome;
 use crate::partition::slot_stats::in_range;
 use crate::peer::forward::message::ForwardRequest;
-use crate::peer::forward::{Fence, LeaderTerm, Senders};
+use crate::peer::forward::{Fence, LeaderTerm, Replies, Senders, all_with, decode_response};
 use crate::server::dispatch::forwarded;
 use crate::server::execute::round::WRITES_BYTES_MAX;
 use crate::server::request::decoder;
@@ -231,19 +231,24 @@ async fn a_round_takes_one_batch_from_a_bucket_and_counts_its_size() {
     node.shutdown().await;
 }
 
-/// Executes requests as if a peer had sent them for these terms, and returns the response.
-async fn forward(node: &Node, terms: Vec<(PartitionId, LeaderTerm)>, requests: &[u8]) -> Bytes {
+/// Executes requests as if a peer had sent them for these terms, and returns their replies.
+async fn forward(
+    node: &Node,
+    terms: Vec<(PartitionId, LeaderTerm)>,
+    request: &[u8],
+    count: usize,
+) -> Replies {
     let fence = Fence { request: RequestId { time: UnixMillis::new(1), nonce: 0 }, terms };
     let request = ForwardRequest {
         database: Database::ZERO,
         protocol: Protocol::Resp2,
         remaining_ms: 10_000,
         fence: Cow::Owned(fence),
-        commands: requests,
+        commands: &request.repeat(count),
     };
     let (responder, response) = Responder::local();
     forwarded::start(&node.core, (NodeId::new(1), Senders::One), request.encode(), responder);
-    response.await.unwrap().unwrap()
+    decode_response(&node.core.shared.stats, Some(response.await.unwrap().unwrap()), count).replies
 }
 
 #[tokio::test]
@@ -260,9 +265,9 @@ async fn a_forwarded_write_is_executed_only_in_the_expected_term() {
     let script = request(&[b"EVAL", b"return redis.call('INCR', 'k')", b"1", b"k"]);
     for (count, requests) in [(b":1\r\n", request(&[b"INCR", b"k"])), (b":2\r\n", script)] {
         for terms in others.map(|term| vec![(id, term)]).into_iter().chain([Vec::new()]) {
-            assert_eq!(forward(&node, terms, &requests).await, [1, 0, 0, 0, 0][..], "not done");
+            assert_eq!(forward(&node, terms, &requests, 1).await, all_with(Outcome::NotDone, 1));
         }
-        assert!(forward(&node, vec![(id, current)], &requests).await.ends_with(count));
+        assert_eq!(forward(&node, vec![(id, current)], &requests, 1).await[0].1, count[..]);
     }
     node.shutdown().await;
 }
@@ -272,9 +277,9 @@ async fn a_peer_receives_only_the_replies_that_fit() {
     let node = node().await;
     let value = vec![b'v'; 3 << 20];
     assert_eq!(done(&node, &[b"SET", b"k", &value]).await, b"+OK\r\n");
-    let response = forward(&node, Vec::new(), &request(&[b"GET", b"k"]).repeat(4)).await;
-    let each = 1 + 4 + 10 + value.len() + 2;
-    let hits_and_misses = 1 + 4 + 2 * 8;
-    assert_eq!(response.len(), 2 * each + hits_and_misses);
+    let replies = forward(&node, Vec::new(), &request(&[b"GET", b"k"]), 4).await;
+    let each = 10 + value.len() + 2;
+    assert_eq!(Vec::from_iter(replies.iter().map(|(_, reply)| reply.len())), [each, each, 0, 0]);
+    assert_eq!(replies[2..], all_with(Outcome::NotDone, 2));
     node.shutdown().await;
 }
