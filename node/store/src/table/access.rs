@@ -3,6 +3,7 @@
 
 use crate::UnixMillis;
 use crate::log::write_codec::logged;
+use crate::table::key_hash::KeyHash;
 
 /// The second of the last use, modulo 2^24, in the upper bits, and the lower 8 bits as in [`Counting`]. Under both
 /// meanings, a higher number stands for more uses. So a word stays useful after a change of the policy, and in a snapshot
@@ -148,6 +149,12 @@ impl Access {
         let secs = ((now.millis() / 1000) & SECS_MASK) as u32;
         Self((secs << 8) | u32::from(frequency))
     }
+}
+
+/// The nonce for a use with this number. Successive numbers are spread, or they would cancel the change of the time.
+#[inline]
+pub(crate) fn nonce(hash: KeyHash, number: u64) -> u64 {
+    hash.0.wrapping_add(number.wrapping_mul(0xD6E8_FEB8_6659_FD93))
 }
 
 /// A uniformly distributed number, derived from the key and the time: a store has no random number generator.

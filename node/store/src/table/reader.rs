@@ -9,7 +9,7 @@ use crate::observe::hit_ratio::sampler::Sampler;
 use crate::observe::uses::KnownUses;
 use crate::operation::limits::Limits;
 use crate::operation::lookup::Lookup;
-use crate::table::access::Counting;
+use crate::table::access::{Counting, nonce};
 use crate::table::item::Item;
 use crate::table::key_hash::KeyHash;
 use crate::table::slot_table::SlotTable;
@@ -178,7 +178,7 @@ impl<'s> Reader<'s> {
     #[inline(always)]
     pub(crate) fn touch(&self, item: &Item, hash: KeyHash) {
         if self.touches {
-            let nonce = hash.0.wrapping_add(self.uses.map_or(0, KnownUses::count_read));
+            let nonce = nonce(hash, self.uses.map_or(0, KnownUses::count_read));
             item.set_access(self.counting.touched(item.access(), nonce, self.now));
         }
     }

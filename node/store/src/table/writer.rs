@@ -6,7 +6,7 @@ use crate::offload::rehearsal::Effect;
 use crate::operation::limits::Limits;
 use crate::reclaim::adaptive::Adaptive;
 use crate::store::EntryScope;
-use crate::table::access::{Access, Counting};
+use crate::table::access::{Access, Counting, nonce};
 use crate::table::entry_meta::EntryMeta;
 use crate::table::item::{Item, ItemParts, ItemValue, ValueKind};
 use crate::table::key_hash::KeyHash;
@@ -125,7 +125,7 @@ impl Writer<'_> {
     /// The nonce for [`Counting::touched`].
     #[inline]
     pub(crate) fn nonce_of_use(&self, hash: KeyHash) -> u64 {
-        hash.0.wrapping_add(self.step_number)
+        nonce(hash, self.step_number)
     }
 
     /// Reads the slot without removing expired keys.
