@@ -69,7 +69,8 @@ impl<'k> Group<'k> {
 
     /// The sum of a quantity over all keys for which the members stand.
     fn estimate(&self, quantity: impl Fn(&Observation) -> f64) -> Estimate {
-        let (mut value, mut squares) = (0.0, 0.0);
+        let mut value = 0.0;
+        let mut squares = 0.0;
         let mut sums_of_samples = BTreeMap::<usize, f64>::new();
         for member in &self.members {
             let part = member.weight * quantity(member);

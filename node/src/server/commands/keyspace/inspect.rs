@@ -141,7 +141,8 @@ pub(super) async fn top_keys(
     while !left.is_empty() {
         let page = |store: &Store, now| {
             let mut top = top.clone();
-            let (mut done_count, mut keys_left) = (0, PAGE_KEYS_MAX as usize);
+            let mut done_count = 0;
+            let mut keys_left = PAGE_KEYS_MAX as usize;
             for &(_, cursor) in left.iter().rev() {
                 let next = store.visit_keys_of_slot(cursor, keys_left, now, |key, info| {
                     top.add(key, &info, count as usize);

@@ -6,7 +6,7 @@ use crate::partition::work_timer::WorkTimer;
 use crate::partition::{Partition, WORK_PER_BYTE};
 use crate::peer::forward::CommandTime;
 
-/// Lighter writes take less than 100 µs. The unit is that of [`crate::partition::weight`].
+/// Lighter writes are not timed. The unit is that of [`crate::partition::weight`].
 pub(super) const HEAVY_WEIGHT_MIN: usize = 2048;
 
 #[derive(Default)]

@@ -140,7 +140,8 @@ fn select(
         Some(_) => budget.take_with_numbers(entry),
         None => budget.take(Some(entry)),
     };
-    let (mut idle, mut new_ids) = (Vec::new(), Vec::new());
+    let mut idle = Vec::new();
+    let mut new_ids = Vec::new();
     let replies = all.take(count).take_while(fits).map(|(entry, pending)| {
         match pending {
             Some(pending) => idle.push((entry.id, pending.deliveries_count)),
