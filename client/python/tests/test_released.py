@@ -1,4 +1,4 @@
-"""The keys, the values and the interfaces of earlier releases."""
+"""The keys and the values of earlier releases."""
 
 import importlib
 import json
@@ -10,15 +10,18 @@ import sys
 
 import pytest
 from loads import never
-from servers import PORT, ROOT
+from servers import ROOT
 
+from scatterhoard import Writes, ids
 from scatterhoard._format import zstd
 
-# The suffixes of their modules, whose names are part of keys and values, and must differ for mypy.
-RELEASES = {"0.1.2": "", "0.1.3": "_0_1_3", "0.1.4": "_0_1_4"}
+# The suffixes of their modules, whose names are part of keys and values.
+RELEASES = {"0.1.2": "", "0.1.3": "_0_1_3", "0.1.4": "_0_1_4", "0.1.5": "_0_1_5"}
 DATABASE = 3
 # The start of its frame, random bytes, and the digest of the tags.
 STAMP = re.compile(rb"(\x51\x2a\x4d\x18\x18\0\0\0).{12}(.{12})\Z", re.DOTALL)
+# The holder in the claim of a worker id is random, or 0 after its release.
+HOLDER = re.compile(r'(?<="01)(?!0{16})\w{16}')
 
 
 def parse(text):
@@ -31,7 +34,7 @@ class Release:
         self.folder = folder = ROOT / "tests/recorded" / version / "python"
         monkeypatch.syspath_prepend(folder)
         self.module = importlib.import_module(f"entries{RELEASES[version]}")
-        self.program = folder / f"program{RELEASES[version]}.py"
+        self.suffix = RELEASES[version]
         self.recorded = json.loads((folder / "entries.json").read_text())
 
     def restore(self, label, client):
@@ -74,7 +77,7 @@ def content(stored):
         decompressor = zstd.ZstdDecompressor()
         body, frames = decompressor.decompress(stored[5:]), decompressor.unused_data
         assert len(body) == length
-    return header, pickle.loads(body) if header in (0x84, 0x94) else body, frames
+    return header, repr(pickle.loads(body)) if header in (0x84, 0x94) else body, frames
 
 
 def test_the_entries_of_the_release_are_found_and_read(release, url, client):
@@ -90,6 +93,15 @@ def test_the_marker_of_a_slow_load_is_no_value(release, url, client):
     assert cache.keys("*") == []
     assert cache.add("slow", 1)
     assert client.dbsize() == 1
+
+
+@pytest.mark.parametrize("release", ["0.1.5"], indirect=True)
+def test_a_stored_row_keeps_its_group_and_its_initial_values(release, name):
+    writes = Writes("memory://", name)
+    writes.add(pickle.loads(parse(release.recorded["row"]["pickle:row"])[1:]), "likes")
+    writes.add(release.module.OBJECTS["row"], "likes")
+    stored, new = writes.take_recorded()
+    assert stored == new
 
 
 def test_entries_are_written_as_the_release_wrote_them(release, url):
@@ -108,10 +120,23 @@ def test_entries_without_compression_have_the_same_blocks(release, url):
     assert plain(release.module.record(url)) == plain(release.recorded) != []
 
 
-@pytest.mark.parametrize("release", ["0.1.4"], indirect=True)
+@pytest.mark.parametrize("release", ["0.1.4", "0.1.5"], indirect=True)
 def test_rows_and_operations_are_sent_as_the_release_sent_them(release, url):
-    assert run(release.folder / "writes_0_1_4.py", url) == (release.folder / "writes.commands").read_text()
+    assert run(release.folder / f"writes{release.suffix}.py", url) == (release.folder / "writes.commands").read_text()
 
 
-def test_a_program_for_the_release_runs(release, url):
-    run(release.program, url, f"redis://127.0.0.1:{PORT + 8}")
+@pytest.mark.parametrize("release", ["0.1.5"], indirect=True)
+def test_generators_create_the_ids_and_the_claims_of_the_release(release, url):
+    recorded = (release.folder / "ids.json").read_text()
+    assert HOLDER.sub("", run(release.folder / "ids_0_1_5.py", url, "0")) == HOLDER.sub("", recorded)
+
+
+@pytest.mark.parametrize("release", ["0.1.5"], indirect=True)
+@pytest.mark.parametrize(("later_ms", "worker_ids"), [(1, [8, 8, 9]), (599_999, [8, 8, 9]), (600_000, [7, 7, 8])])
+def test_a_worker_id_is_taken_only_after_its_release_or_its_lease(release, url, client, later_ms, worker_ids):
+    recorded = json.loads((release.folder / "ids.json").read_text())
+    for key, claim in recorded["keys"].items():
+        client.set(key.encode("latin-1"), parse(claim))
+    later = json.loads(run(release.folder / "ids_0_1_5.py", url, str(later_ms)))["ids"]
+    assert [ids.parse(it).number for it in later] == worker_ids
+    assert min(later) > max(recorded["ids"])

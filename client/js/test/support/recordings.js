@@ -65,7 +65,7 @@ async function dumpKey(node, key) {
 /** A script returns a flat list of strings, whatever the protocol of the connection. */
 async function pairsOf(node, key, call) {
   const words = await node.ask("EVAL", `return redis.call(${call})`, 1, key);
-  const pairOf = (name, value) => [name, name === "entry" ? format(value) : String(value)];
+  const pairOf = (name, value) => [name, isEntry(name) ? format(value) : String(value)];
   return words.flatMap((it, index) => (index % 2 ? [] : [pairOf(String(it), words[index + 1])]));
 }
 
@@ -76,9 +76,13 @@ export async function restore(node, keys, tags = []) {
     if (bytes) await node.ask("HOARD.SET", key, parse(bytes), ...options);
     if (isNegative) await node.ask("HOARD.SET", key, "", "NEGATIVE", ...options);
     for (const [member, score] of members) await node.ask("ZADD", key, score, Buffer.from(member));
-    for (const [name, it] of Object.entries(fields))
-      await node.ask("HSET", key, name, name === "entry" ? parse(it) : it);
+    for (const [name, it] of Object.entries(fields)) await node.ask("HSET", key, name, isEntry(name) ? parse(it) : it);
   }
+}
+
+/** The field of a page ends with the digest of its build. */
+function isEntry(field) {
+  return field.startsWith("entry");
 }
 
 function rounded(timeMs) {
@@ -103,7 +107,9 @@ function parse(text) {
 function comparable(recording) {
   return JSON.parse(JSON.stringify(recording), (name, it) => {
     if (typeof it !== "string") return it;
-    if (name === "bytes" || name === "entry") return contentOf(parse(it));
+    // The holder of a worker id is random, or 0 after its release.
+    if (name === "claim") return it.replace(/(?<=^..)(?!0{16}).{16}/, "<holder>");
+    if (name === "bytes" || isEntry(name)) return contentOf(parse(it));
     return it.replace(/^\d{16}$/, "<16 digits>").replace(RANDOM_UUID, "<random>");
   });
 }

@@ -1,0 +1,91 @@
+"""The installation of cached queries that release 0.1.5 made, and the results that it stored."""
+
+import json
+
+import psycopg
+import pytest
+from servers import ROOT
+from test_released import DATABASE, content, run
+
+FOLDER = ROOT / "tests/recorded/0.1.5/queries"
+RECORDED = json.loads((FOLDER / "cache.json").read_text())
+
+# A version includes the ids of transactions and files, so a restore changes it. This gives each table its recorded
+# version, for as long as the recorded function returns the restored one.
+RECORDED_VERSIONS = """
+    ALTER FUNCTION scatterhoard_queries.versions RENAME TO restored_versions;
+    CREATE TABLE scatterhoard_queries.aliases AS
+      SELECT version, value AS recorded
+      FROM json_each_text(%s), scatterhoard_queries.restored_versions(ARRAY[key]);
+    CREATE FUNCTION scatterhoard_queries.versions(names text[])
+    RETURNS TABLE (name text, version text, problem text, age float8, has_namesake boolean) LANGUAGE sql STABLE AS $$
+      SELECT name, coalesce(recorded, version), problem, age, has_namesake
+      FROM scatterhoard_queries.restored_versions(names) LEFT JOIN scatterhoard_queries.aliases USING (version)
+    $$"""
+# The results of a table that has just changed would expire during a slow test.
+OLD_MARKS = "UPDATE scatterhoard_queries.marks SET created = now() - interval '1 day'"
+
+
+class Installation:
+    def __init__(self, url, cache_url, client):
+        self._urls, self.client = (url, cache_url), client
+
+    def execute(self, sql, params=None):
+        with psycopg.connect(self._urls[0], cursor_factory=psycopg.ClientCursor) as connection:
+            connection.execute(sql, params)
+
+    def restore_versions(self):
+        self.execute(RECORDED_VERSIONS, [json.dumps(RECORDED["versions"])])
+
+    def restore_keys(self):
+        self.client.mset({key: bytes.fromhex(it) for key, it in RECORDED["keys"].items()})
+
+    def run(self, *actions):
+        """Returns the result of each `read`."""
+        return [json.loads(it) for it in run(FOLDER / "application.py", *self._urls, *actions).splitlines()]
+
+
+@pytest.fixture
+def installation(postgres, node):
+    url = postgres.url.replace("/postgres?", "/recorded?")
+    for file, target in ("settings.sql", postgres.url), ("postgres.sql", url):
+        postgres.run("psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", str(FOLDER / file), target)
+    with node.client(DATABASE) as client:
+        client.flushdb()
+        installation = Installation(url, node.url(DATABASE), client)
+        installation.execute(OLD_MARKS)
+        yield installation
+    postgres.execute("DROP DATABASE recorded (FORCE)")
+
+
+def results(outcome, title="Tea"):
+    return {label: [outcome, rows.replace("Tea", title)] for label, rows in RECORDED["rows"].items()}
+
+
+def test_results_and_bells_are_written_as_the_release_wrote_them(installation):
+    def contents(keys):
+        return {key: None if ":bell:" in key else content(it) for key, it in keys.items()}
+
+    installation.restore_versions()
+    assert installation.run("read") == [results("miss")]
+    written = {key.decode(): installation.client.get(key) for key in installation.client.keys("*")}
+    assert contents(written) == contents({key: bytes.fromhex(it) for key, it in RECORDED["keys"].items()})
+
+
+def test_the_results_of_the_release_are_hits_until_the_application_writes(installation):
+    installation.restore_versions()
+    installation.restore_keys()
+    assert installation.run("read", "write", "read") == [results("hit"), results("miss", "Coffee")]
+
+
+def test_the_triggers_of_the_release_notice_the_write_of_another_program(installation):
+    installation.restore_versions()
+    installation.restore_keys()
+    installation.execute("""UPDATE books SET title = 'Milk' WHERE id = 1; UPDATE shop."Orders" SET title = 'Milk'""")
+    assert installation.run("read") == [results("miss", "Milk")]
+
+
+def test_a_restored_database_has_new_results_which_survive_another_installation(installation):
+    installation.restore_keys()
+    reads = installation.run("read", "install", "read", "write", "read")
+    assert reads == [results("miss"), results("hit"), results("miss", "Coffee")]
