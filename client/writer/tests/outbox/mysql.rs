@@ -12,7 +12,7 @@ const POSTS: &str = "CREATE TABLE posts (id int PRIMARY KEY, slug varchar(9) UNI
     INSERT INTO posts VALUES (1, 'a', 0), (2, 'b', 0), (3, 'c', 0);";
 
 /// Executes a script in the client of the server, which stays open.
-fn session(site: &Site, script: &str) -> Process {
+pub(crate) fn session(site: &Site, script: &str) -> Process {
     let mut client = site.mysql.as_ref().expect("a server").client();
     let mut session =
         Process::spawn(client.stdin(Stdio::piped()).stdout(Stdio::piped())).expect("installed");

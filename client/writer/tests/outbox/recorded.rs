@@ -1,10 +1,13 @@
-//! Outboxes that release 0.1.4 has installed, with pending entries. The script `record` beside them has their history.
+//! Outboxes that earlier releases have installed, with pending entries. The script `record` beside them has their history.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, thread};
 
-use crate::site::{BY_ID, OUTBOX, POSTS, Site, WRITER, wait_for_page};
+use scatterhoard_launch::mysql::MySql;
+
+use crate::mysql;
+use crate::site::{BY_ID, OUTBOX, Site, wait_for_page};
 
 const ODD: &str = r"é's %?;\$ :xa0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
 const PAIR: &str = "pair:a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
@@ -15,7 +18,7 @@ const FRESH: &[&str] =
     &["post:4", "site:d", "posts", "odd", "first:2", "first-all", "user:2", "order:2", "pair:2"];
 
 /// The values that the pending entries invalidate.
-fn stale(site: &Site) -> Vec<&'static str> {
+fn stale(release: &str, site: &Site) -> Vec<&'static str> {
     let groups: [&[&str]; _] = [
         POST_1,
         &["post:b:two", "post:b:zwei", "post:3", "post:5", "post:6", "user:1", ODD],
@@ -23,65 +26,122 @@ fn stale(site: &Site) -> Vec<&'static str> {
         &["first:1", "first-tag:1", "first-constant", "second:9", "second-all"],
         // Resets by an installation and by a long key.
         &["third:9", "third-all", "third-constant", "note:9"],
-        if site.postgres.is_some() { &["order:1", "log:9"] } else { &["user:3", PAIR] },
+        match (&site.postgres, &site.mysql) {
+            (Some(_), _) => &["order:1", "log:9"],
+            (_, Some(_)) => &["order:1", "log:9", PAIR],
+            (None, None) => &["user:3", PAIR],
+        },
+        if release == "0.1.4" { &[] } else { &["mail:ann@example"] },
     ];
     groups.concat()
 }
 
-fn read(name: &str) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/recorded/0.1.4/outbox");
-    fs::read_to_string(folder.join(name)).expect(name)
+fn read(release: &str, name: &str) -> String {
+    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/recorded");
+    fs::read_to_string(recorded.join(release).join("outbox").join(name)).expect(name)
 }
 
 /// Loads the recording, and caches the stale and the fresh values.
-fn restore(site: Site) -> Site {
+fn restore(release: &str, site: &Site) {
     let file = if site.postgres.is_some() {
-        drop(site.session(&read("postgres.sql")));
+        drop(site.session(&read(release, "postgres.sql")));
         "postgres.toml"
+    } else if site.mysql.is_some() {
+        drop(mysql::session(site, &read(release, "mysql.sql")));
+        "mysql.toml"
     } else {
-        site.sql(&read("sqlite.sql"));
+        site.sql(&read(release, "sqlite.sql"));
         "sqlite.toml"
     };
-    fs::write(site.file(), read(file)).expect("writable");
-    site.cache(&stale(&site));
+    fs::write(site.file(), read(release, file)).expect("writable");
+    site.cache(&stale(release, site));
     site.cache(FRESH);
-    site
+}
+
+/// The databases of the recording of 0.1.5. MySQL cannot load its dump of MariaDB.
+fn sites_of_0_1_5() -> impl Iterator<Item = Site> {
+    Site::both().chain(MySql::is_mariadb().then_some(()).into_iter().map(|()| Site::mysql()))
 }
 
 #[test]
 fn an_outbox_of_0_1_4_works_without_a_new_installation() {
-    for site in Site::both().map(restore) {
-        let relay = site.relay();
-        site.wait_until_relayed();
-        assert_eq!(site.cached(&stale(&site)), [""; 0], "{}", site.url);
-        assert_eq!(site.cached(FRESH), FRESH, "{}", site.url);
-        site.succeeds("status");
-        check_writes(&site);
-        site.succeeds("reset");
-        assert_eq!(site.cached(&["post:4", "posts", "odd", "first:2"]), ["first:2"]);
-        wait_for_page(&relay, "/ready", 200, "ok");
-        wait_for_page(&relay, "/metrics", 200, "discarded_total{outbox=\"cache\"} 0\n");
-        site.succeeds("uninstall");
-        drain_printed(&site);
-        assert_uninstalled(&site);
-    }
+    Site::both().for_each(|site| work_without_installation("0.1.4", &site));
+}
+
+#[test]
+fn an_outbox_of_0_1_5_works_without_a_new_installation() {
+    sites_of_0_1_5().for_each(|site| work_without_installation("0.1.5", &site));
+}
+
+fn work_without_installation(release: &str, site: &Site) {
+    restore(release, site);
+    let relay = site.relay();
+    check_pending_entries(release, site);
+    assert_eq!(site.cached(FRESH), FRESH, "{}", site.url);
+    check_writes(site);
+    site.succeeds("reset");
+    assert_eq!(site.cached(&["post:4", "posts", "odd", "first:2"]), ["first:2"]);
+    wait_for_page(&relay, "/ready", 200, "ok");
+    wait_for_page(&relay, "/metrics", 200, "discarded_total{outbox=\"cache\"} 0\n");
+    uninstall(release, site);
 }
 
 #[test]
 fn an_installation_over_an_outbox_of_0_1_4_keeps_its_entries() {
-    for site in Site::both().map(restore) {
-        let count = site.count(OUTBOX);
-        site.succeeds("install");
-        assert_eq!(site.count(OUTBOX), count, "it resets nothing");
+    for site in Site::both() {
+        restore("0.1.4", &site);
+        install_without_reset(&site);
         if site.postgres.is_some() {
             upgrade_under_load(&site);
         }
         let _relay = site.relay();
-        site.wait_until_relayed();
-        assert_eq!(site.cached(&stale(&site)), [""; 0], "{}", site.url);
-        site.succeeds("status");
+        check_pending_entries("0.1.4", &site);
         check_writes(&site);
     }
+}
+
+#[test]
+fn a_printed_upgrade_of_an_outbox_of_0_1_4_keeps_its_entries() {
+    for site in Site::both() {
+        restore("0.1.4", &site);
+        site.sql(&site.succeeds("install --upgrade --print"));
+        let _relay = site.relay();
+        check_pending_entries("0.1.4", &site);
+        check_writes(&site);
+        uninstall("0.1.4", &site);
+    }
+}
+
+#[test]
+fn an_installation_over_an_outbox_of_0_1_5_keeps_its_entries() {
+    for site in sites_of_0_1_5() {
+        restore("0.1.5", &site);
+        install_without_reset(&site);
+        let _relay = site.relay();
+        check_pending_entries("0.1.5", &site);
+        assert_eq!(site.cached(FRESH), FRESH, "{}", site.url);
+        check_writes(&site);
+    }
+}
+
+fn install_without_reset(site: &Site) {
+    let count = site.count(OUTBOX);
+    site.succeeds("install");
+    assert_eq!(site.count(OUTBOX), count, "{}", site.url);
+}
+
+/// Needs a running relay.
+fn check_pending_entries(release: &str, site: &Site) {
+    site.wait_until_relayed();
+    assert_eq!(site.cached(&stale(release, site)), [""; 0], "{}", site.url);
+    site.succeeds("status");
+}
+
+/// Removes both outboxes of the recording. Needs a running relay of the first.
+fn uninstall(release: &str, site: &Site) {
+    site.succeeds("uninstall");
+    drain_printed(release, site);
+    assert_uninstalled(site);
 }
 
 fn upgrade_under_load(site: &Site) {
@@ -104,12 +164,12 @@ fn upgrade_under_load(site: &Site) {
     assert_eq!(site.count(OUTBOX), count);
 }
 
-/// `hoard-writer` of 0.1.4, which is built first if it is missing.
+/// `hoard-writer` of the last release, which is built first if it is missing.
 fn released_writer() -> PathBuf {
     let build = || {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/release-binary");
         let output =
-            Command::new(script).args(["e2645dc0", "hoard-writer"]).output().expect("it runs");
+            Command::new(script).args(["34d5ca31", "hoard-writer"]).output().expect("it runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).trim_end().into()
     };
@@ -117,16 +177,13 @@ fn released_writer() -> PathBuf {
 }
 
 #[test]
-fn the_released_writer_relays_and_removes_an_upgraded_outbox() {
+fn the_released_writer_relays_and_removes_a_current_outbox() {
     let released = released_writer();
-    for mut site in Site::both() {
-        site.sql(POSTS);
-        site.program.clone_from(&released);
+    for mut site in [Site::sqlite, Site::postgres, Site::mysql].into_iter().map(|start| start()) {
+        site.sql("CREATE TABLE posts (id integer, likes integer); INSERT INTO posts VALUES (1, 0)");
         site.install(BY_ID);
-        let relay = site.relay();
-        site.program = WRITER.into();
-        site.sql(&site.succeeds("install --upgrade --print"));
         site.program.clone_from(&released);
+        let relay = site.relay();
         site.check("UPDATE posts SET likes = 1", &["post:1"], &["jobs"]);
         site.succeeds("status");
         wait_for_page(&relay, "/ready", 200, "ok");
@@ -138,16 +195,22 @@ fn the_released_writer_relays_and_removes_an_upgraded_outbox() {
 
 /// Fires each form of trigger.
 fn check_writes(site: &Site) {
-    let check = |sql, removed: &[&str]| site.check(sql, removed, &["post:4", "posts", "user:9"]);
+    let check =
+        |sql: &str, removed: &[&str]| site.check(sql, removed, &["post:4", "posts", "user:9"]);
     check("UPDATE posts SET likes = 2 WHERE id = 1", POST_1);
     check("UPDATE posts SET id = id + 2 WHERE id > 4", &["post:5", "post:6", "post:7", "post:8"]);
     check("INSERT INTO posts VALUES (9, 'e', 'nine', 0)", &["post:9", "post:e:nine", "site:e"]);
-    check("DELETE FROM \"Odd.Name\"", &[ODD]);
+    let odd = if site.mysql.is_some() { "`Odd.Name`" } else { "\"Odd.Name\"" };
+    check(&format!("DELETE FROM {odd}"), &[ODD]);
     if site.postgres.is_some() {
         check("UPDATE \"Shop\".orders SET id = 11", &["order:1", "order:11"]);
         check("TRUNCATE high", &["order:11"]);
         check("DELETE FROM users", &["user:1"]);
         check("TRUNCATE edited", &["third:9", "third-all", "third-constant"]);
+    } else if site.mysql.is_some() {
+        check("DELETE FROM users WHERE id = 2", &["user:2", "order:2"]);
+        check("UPDATE users SET id = 4 WHERE id = 3", &["user:3", "user:4", "order:3"]);
+        check("DELETE FROM pairs", &[PAIR]);
     } else {
         check("UPDATE OR REPLACE posts SET slug = 'nine' WHERE id = 2", &["post:2", "post:9"]);
         check("UPDATE OR REPLACE users SET live = 1 WHERE id = 2", &["user:2", "user:3"]);
@@ -156,8 +219,8 @@ fn check_writes(site: &Site) {
 }
 
 /// Relays and removes the second outbox, which a migration has installed.
-fn drain_printed(site: &Site) {
-    fs::write(site.file(), read("printed.toml")).expect("writable");
+fn drain_printed(release: &str, site: &Site) {
+    fs::write(site.file(), read(release, "printed.toml")).expect("writable");
     let (flags, table) = match site.postgres {
         Some(_) => ("--schema Shop", "\"Shop\".items"),
         None => ("", "items"),
@@ -175,9 +238,14 @@ fn drain_printed(site: &Site) {
 }
 
 fn assert_uninstalled(site: &Site) {
-    let objects = match site.postgres {
-        Some(_) => "(SELECT proname FROM pg_proc UNION SELECT relname FROM pg_class) o (name)",
-        None => "sqlite_master",
+    let objects = match (&site.postgres, &site.mysql) {
+        (Some(_), _) => "(SELECT proname FROM pg_proc UNION SELECT relname FROM pg_class) o (name)",
+        (_, Some(_)) => {
+            "(SELECT TABLE_NAME AS name FROM information_schema.TABLES
+            UNION SELECT ROUTINE_NAME FROM information_schema.ROUTINES
+            UNION SELECT TRIGGER_NAME FROM information_schema.TRIGGERS) AS o"
+        }
+        (None, None) => "sqlite_master",
     };
     assert_eq!(site.count(&format!("{objects} WHERE name LIKE 'scatterhoard%'")), 0);
 }
