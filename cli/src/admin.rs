@@ -55,6 +55,14 @@ pub(crate) fn post_computed(client: &HttpClient, path: &str) -> anyhow::Result<H
     client.post(path, COMPUTATION_TIMEOUT)
 }
 
+/// The error for a node that is not a member, from its reasons.
+fn not_member(reasons: &[String]) -> anyhow::Error {
+    match reasons {
+        [] => anyhow::anyhow!("this node is not a member of a cluster yet"),
+        reasons => anyhow::anyhow!("this node is {}", reasons.join("; ")),
+    }
+}
+
 /// `hoard ready`.
 pub(crate) fn ready(args: &ReadyArgs) -> anyhow::Result<ExitCode> {
     let client = &HttpClient::new(&args.admin)?;

@@ -1,5 +1,6 @@
-//! Output for terminals: safe text, short numbers, and progress.
+//! Output for terminals: safe text, tables, short numbers, and progress.
 
+pub(crate) mod format;
 pub(crate) mod progress;
 pub(crate) mod terminal;
 

@@ -9,9 +9,9 @@ use scatterhoard_api::{
 };
 use serde::de::DeserializeOwned;
 
-use crate::admin::status::{compare_names, format_table, not_member};
 use crate::admin::{self, COMPUTATION_TIMEOUT};
 use crate::args::CompressionArgs;
+use crate::output::format::{compare_names, format_table};
 use crate::output::numbers::format_bytes;
 use crate::output::terminal;
 use crate::print_text;
@@ -59,7 +59,7 @@ pub(super) fn summary(client: &HttpClient) -> anyhow::Result<String> {
 fn load_members(client: &HttpClient) -> anyhow::Result<Vec<MemberReport<Statistics>>> {
     let mut members: Vec<MemberReport<_>> = read(client, &admin::get(client, "/api/statistics")?)?;
     if members.is_empty() {
-        return Err(not_member(&[]));
+        return Err(admin::not_member(&[]));
     }
     members.sort_by(|a, b| compare_names(&a.member, &b.member));
     Ok(members)

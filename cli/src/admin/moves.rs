@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use scatterhoard_api::{Partition, Transfer};
 
-use crate::admin::queues::format_age;
+use crate::output::format::format_age;
 use crate::output::numbers::format_bytes;
 
 /// The columns of [`rows`].

@@ -8,8 +8,8 @@ use scatterhoard_api::{DataFolder, PersistenceStatus, Status};
 use scatterhoard_node::PersistenceMode;
 use tokio::time::Instant;
 
-use crate::admin::status::{format_table, not_member};
 use crate::args::PersistenceArgs;
+use crate::output::format::format_table;
 use crate::output::numbers::{format_bytes, format_duration};
 use crate::output::{progress, terminal};
 use crate::remote::http_client::HttpClient;
@@ -52,7 +52,7 @@ fn load(client: &HttpClient) -> anyhow::Result<(PersistenceStatus, Vec<DataFolde
         return admin::response_error(client, &response);
     }
     let status: Status = admin::decode(&response.text, terminal::make_plain)?;
-    let details = status.details.ok_or_else(|| not_member(&status.not_ready))?;
+    let details = status.details.ok_or_else(|| admin::not_member(&status.not_ready))?;
     Ok((details.persistence.context(EARLIER_RELEASE)?, status.data_folders))
 }
 

@@ -14,8 +14,8 @@ use scatterhoard_pending::{
 };
 use scatterhoard_resp::Value;
 
-use crate::admin::status::format_table;
 use crate::args::{AdminArgs, DeadLetterName, QueueArgs, QueuesArgs, QueuesCommand, SelectionArgs};
+use crate::output::format::{format_age, format_table};
 use crate::print_text;
 use crate::remote::databases::{DatabaseName, Databases};
 use crate::remote::redis_connection::RedisConnection;
@@ -328,16 +328,6 @@ fn format_cell(value: &Cell) -> String {
 /// The normal form has no line breaks.
 fn format_json(json: &Json) -> String {
     json.clone().normalized().as_str().to_owned()
-}
-
-/// Formats an age with its unit: `90s`, `5m`.
-pub(crate) fn format_age(seconds: u64) -> String {
-    match seconds {
-        0..120 => format!("{seconds}s"),
-        120..7200 => format!("{}m", seconds / 60),
-        7200..172_800 => format!("{}h", seconds / 3600),
-        172_800.. => format!("{}d", seconds / 86_400),
-    }
 }
 
 fn one_line(text: &str) -> String {

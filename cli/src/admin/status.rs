@@ -13,6 +13,7 @@ use scatterhoard_api::{
 use crate::admin;
 use crate::admin::{balancing, compression, hit_ratio, moves, persistence, replicas};
 use crate::args::StatusArgs;
+use crate::output::format::{compare_names, format_table};
 use crate::output::numbers::{format_bytes, format_share};
 use crate::output::terminal;
 use crate::print_text;
@@ -66,7 +67,7 @@ fn parse(response: &str) -> anyhow::Result<Overview> {
         admin::decode(response, terminal::make_plain)?;
     let Some((id, mut cluster)) = cluster.zip(details) else {
         let texts = problems.map(|all| all.into_iter().map(|it| it.text).collect());
-        return Err(not_member(&texts.unwrap_or(not_ready)));
+        return Err(admin::not_member(&texts.unwrap_or(not_ready)));
     };
     cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
     let hit_ratios = cluster.hit_ratio_estimate.take().into_iter().collect();
@@ -99,14 +100,6 @@ pub(crate) fn describe_problem(problem: &Problem) -> String {
     let command = problem.command.as_deref().filter(|&it| it != "hoard status");
     let advice = command.map(|it| format!(" (try `{it}`)")).unwrap_or_default();
     format!("{level}{readiness}: {}{advice}\n", problem.text)
-}
-
-/// The error for a node that is not a member, from its reasons.
-pub(crate) fn not_member(reasons: &[String]) -> anyhow::Error {
-    match reasons {
-        [] => anyhow::anyhow!("this node is not a member of a cluster yet"),
-        reasons => anyhow::anyhow!("this node is {}", reasons.join("; ")),
-    }
 }
 
 /// The status of a node that is a member.
@@ -452,28 +445,9 @@ fn sorted_names(names: &[String]) -> Vec<&str> {
     names
 }
 
-/// Short names first, so that n9 precedes n10.
-pub(crate) fn compare_names(a: &str, b: &str) -> std::cmp::Ordering {
-    a.len().cmp(&b.len()).then_with(|| a.cmp(b))
-}
-
 /// Formats a number that not all nodes report.
 fn format_number(number: Option<impl ToString>) -> String {
     number.map_or_else(|| "-".to_owned(), |number| number.to_string())
-}
-
-/// Formats a table with columns as wide as their contents.
-pub(crate) fn format_table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let head: Vec<String> = head.iter().map(|&title| title.to_owned()).collect();
-    let rows: Vec<_> = std::iter::once(head).chain(rows).collect();
-    let columns = rows[0].len();
-    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: Vec<_> = (0..columns).map(|column| width(column).unwrap_or(0)).collect();
-    let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:<width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
 }
 
 #[cfg(test)]

@@ -14,8 +14,8 @@ use ratatui::crossterm::event::{self, Event, KeyCode, KeyEventKind, KeyModifiers
 
 use self::snapshot::{COLUMNS, Snapshot};
 use self::view::View;
-use crate::admin::status::format_table;
 use crate::args::{Pane, TopArgs};
+use crate::output::format::format_table;
 use crate::print_text;
 use crate::remote::http_client::HttpClient;
 

@@ -4,8 +4,8 @@ use scatterhoard_load::{Load, Outcome, Topology};
 use scatterhoard_url::RemoteAddr;
 use serde::Serialize;
 
-use crate::admin::status::format_table;
 use crate::args::{BenchArgs, BoundedInt};
+use crate::output::format::format_table;
 
 /// Share of a core from which the load generator may limit the result.
 const GENERATOR_BUSY: f64 = 0.9;

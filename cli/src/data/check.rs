@@ -9,8 +9,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use scatterhoard_node::storage::{self, InspectedFile, Inspection, SystemDisk};
 
-use crate::admin::status::format_table;
 use crate::data::backup;
+use crate::output::format::format_table;
 use crate::output::numbers::format_bytes;
 use crate::output::progress;
 use crate::output::terminal::plain_line;

@@ -2,8 +2,7 @@
 
 use scatterhoard_api::{Change, Preview, Step, StepKind};
 
-use crate::admin::queues::format_age;
-use crate::admin::status::{compare_names, format_table};
+use crate::output::format::{compare_names, format_age, format_table};
 use crate::output::numbers::{format_bytes, format_share};
 
 /// The steps, the slots of each member, and the totals.

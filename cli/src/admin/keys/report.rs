@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::contents::Contents;
 use super::hottest::{Uses, Watched};
 use super::prefixes::{Estimate, Group, Grouping};
-use crate::admin::status::format_table;
+use crate::output::format::format_table;
 use crate::output::numbers::{format_bytes, format_count};
 use crate::output::terminal::plain_line;
 use crate::remote::databases::DatabaseName;

@@ -7,9 +7,8 @@ use scatterhoard_api::{
 use super::snapshot::reports;
 use crate::admin::get_json;
 use crate::admin::moves;
-use crate::admin::queues::format_age;
-use crate::admin::status::format_table;
 use crate::args::Pane;
+use crate::output::format::{format_age, format_table};
 use crate::output::numbers::{format_bytes, format_count, format_duration};
 use crate::output::terminal::plain_line;
 use crate::remote::http_client::HttpClient;

@@ -4,7 +4,7 @@ use scatterhoard_api::{self as api, Level, MemberReport, Sample, Statistics, Sta
 
 use crate::admin::get_json;
 use crate::admin::moves;
-use crate::admin::status::compare_names;
+use crate::output::format::compare_names;
 use crate::output::numbers::{format_bytes, format_count, format_duration};
 use crate::remote::http_client::HttpClient;
 
