@@ -30,13 +30,10 @@ use crate::config::redis_conf::arguments;
 use crate::config::settings::SettingsError;
 use crate::data::{backup, check, export, transfer};
 use crate::output::terminal;
-use crate::shell::{deprecated, generated, variables};
+use crate::shell::{generated, variables};
 
 fn main() -> ExitCode {
-    if let Some(code) = deprecated::run_prove() {
-        return code;
-    }
-    let args = deprecated::translated_args();
+    let args = Vec::from_iter(std::env::args_os());
     let command = match parse(&args) {
         Ok(command) => command,
         Err(error) => return print_usage_error(&error, &args),
