@@ -16,10 +16,7 @@ export class Counters {
   mismatches = 0;
 }
 
-/** `stats` always has them, but a program may create a `Stats` without them. */
-type Optional = "verifications" | "mismatches";
-
-export interface Stats extends Omit<Counters, Optional>, Partial<Pick<Counters, Optional>> {
+export interface Stats extends Counters {
   evictions: number;
   nearCount: number;
   nearBytes: number;

@@ -4,14 +4,11 @@ import asyncio
 import http
 import pickle
 import random
-import subprocess
-import types
 
 import pytest
 from conftest import PATIENT
 from django.core.exceptions import ImproperlyConfigured
 from loads import never
-from servers import ROOT
 
 from scatterhoard import AsyncCache, Cache
 from scatterhoard._codec import Codec
@@ -83,16 +80,13 @@ def test_an_unknown_compression_is_rejected(kind, choice):
 
 
 @pytest.mark.parametrize("length", [2047, 2048, BLOCK - 1, BLOCK, BLOCK + 1, 2 * BLOCK, 3 << 20])
-def test_uncompressed_frames_of_any_length_are_read_also_by_release_0_1_3(length):
-    release = types.ModuleType("release")
-    source = subprocess.check_output(["git", "show", "b163d1a2:client/python/src/scatterhoard/_format.py"], cwd=ROOT)
-    exec(source, vars(release))
+def test_uncompressed_frames_of_any_length_are_read(length):
     body = bytes(random.Random(length).choices(b"ab", k=length))
     for patch in b"", b"patch":
         stored = stamped(wrap(0x80, body, patch, "none"), [b"tag"])
         assert len(stored) > length
         assert has_stamp(stored, [b"tag"])
-        assert unwrap(0x80, stored) == release.unwrap(0x80, stored) == (body, patch)
+        assert unwrap(0x80, stored) == (body, patch)
 
 
 def test_a_value_without_compression_has_the_plain_header():

@@ -292,9 +292,8 @@ def test_a_lock_is_handed_over_by_its_token(backend, token):
             second.do_release("another")
         second.do_release(first.local.token.decode())
         assert first.acquire(token=token, blocking=False)
-        # The last is `local.token` of 0.1.3.
-        for second.local.token in first.local.token, cache._write(first.name, (b"GET", first.name)):
-            assert second.owned() and second.do_extend(1, False) and second.do_reacquire()
+        second.local.token = first.local.token
+        assert second.owned() and second.do_extend(1, False) and second.do_reacquire()
         second.release()
         assert second.local.token is None and first.do_acquire("next") and not second.do_acquire("next")
         second.do_release(b"next")

@@ -224,19 +224,12 @@ def test_a_patch_that_does_not_fit_is_a_miss(patch):
 
 
 @pytest.mark.parametrize("codec", ["msgpack", "json", "pickle"])
-def test_release_0_1_2_reads_new_values_as_it_reads_its_own(codec):
-    release = types.ModuleType("release")
-    exec(
-        subprocess.check_output(["git", "show", "8e669a8:client/python/src/scatterhoard/_codec.py"], cwd=ROOT),
-        vars(release),
-    )
+def test_a_stamp_keeps_the_value_and_a_marker_is_no_value(codec):
     for kind, value in RESTORED:
-        old, new = release.Codec(codec, kind), Codec(codec, kind)
-        for stored in new.encode(value), stamped(new.encode(value), [b"tag"]):
-            assert repr(old.decode(stored)) == repr(old.decode(old.encode(value)))
-            assert repr(new.decode(stored)) == repr(value)
-    with pytest.raises(release.Unreadable):
-        old.decode(marker(new.header, []))
+        typed = Codec(codec, kind)
+        assert repr(typed.decode(stamped(typed.encode(value), [b"tag"]))) == repr(value)
+    with pytest.raises(Unreadable):
+        typed.decode(marker(typed.header, []))
 
 
 zones = st.sampled_from([None, UTC, MOMENT.tzinfo, ZoneInfo("Asia/Tokyo"), timezone(timedelta(seconds=-1))])
@@ -487,7 +480,7 @@ def test_an_attribute_that_was_set_later_is_no_removed_field(released_codec, lat
         report.error = report.parent or later
     for value in *reports, Model(id=1).model_copy(update={"other": later}):
         old, new = released_codec("msgpack", type(value)), Codec("msgpack", type(value))
-        assert vars(new.decode(new.encode(value))) == vars(old.decode(new.encode(value))) == vars(value)
+        assert vars(new.decode(new.encode(value))) == vars(value)
         # The values of the release do not always tell. Then they are a miss.
         with contextlib.suppress(*[] if type(value) is Report else [Unreadable]):
             assert vars(new.decode(old.encode(value))) == vars(value)

@@ -78,8 +78,3 @@ def test_the_functions_of_a_script_have_the_same_keys_in_a_worker(node, name, tm
     path = os.pathsep.join([str(ROOT / "client/python/src"), *sys.path])
     command = [sys.executable, tmp_path / "job.py", node.url(), name]
     subprocess.run(command, env=os.environ | {"PYTHONPATH": path}, check=True)
-
-
-def test_a_cache_that_an_earlier_release_has_pickled_gets_the_defaults_of_later_options():
-    cache = pickle.loads((ROOT / "client/python/tests/cache_0_1_4.pickle").read_bytes())
-    assert near_hit(cache, lambda: cache.get_or_load(1, lambda: "value")) == "value"

@@ -12,7 +12,7 @@ import { detached, now } from "../runtime.js";
 import type { Connection, ConnectionEvents, Request } from "./connection.js";
 import { type Route, connect } from "./handshake.js";
 import { type Leader, LeaderSearch, probe } from "./leader.js";
-import { type Command, type Reply, isTooLarge, longestOf } from "./resp.js";
+import { type Reply, isTooLarge, longestOf } from "./resp.js";
 
 export class Channel {
   private connection?: Connection;
@@ -112,8 +112,7 @@ export class Channel {
     if (connection.error) return new NotDone(connection.error.message);
     connection.events = {
       onPush: (push) => this.events?.onPush(push),
-      onReply: (command, reply, sentAt) =>
-        isTooLarge(reply) ? this.learnLimit(command, reply) : this.leaveIsolatedNode(reply, sentAt),
+      onReply: (reply, sentAt) => (isTooLarge(reply) ? this.learnLimit(reply) : this.leaveIsolatedNode(reply, sentAt)),
       onClose: () => {
         this.connection = this.rejectsSince = this.limit = undefined;
         this.events?.onClose();
@@ -124,11 +123,9 @@ export class Channel {
     return undefined;
   }
 
-  private learnLimit(command: Command, refusal: Refused): void {
+  private learnLimit(refusal: Refused): void {
     this.connection?.close("an earlier command exceeded --max-value", NotDone);
-    // Nodes before 0.1.3 do not state their limit.
-    const stated = /at most (\d+) bytes/.exec(refusal.message)?.[1];
-    this.limit = { bytesMax: Number(stated ?? longestOf(command) - 1), refusal };
+    this.limit = { bytesMax: Number(/at most (\d+) bytes/.exec(refusal.message)![1]), refusal };
   }
 
   /** A node that is cut off from the cluster still responds: with errors, and with empty probes. */

@@ -36,7 +36,7 @@ export interface Request {
 export interface ConnectionEvents {
   onPush(push: Reply[]): void;
   /** Follows the `onReply` of the request. */
-  onReply(command: Command, reply: Reply, sentAt: number): void;
+  onReply(reply: Reply, sentAt: number): void;
   onClose(): void;
 }
 
@@ -145,7 +145,7 @@ export class Connection {
       if (!this.oldest) this.newest = undefined;
       entry.resolve?.(replies);
     }
-    this.events?.onReply(command, reply, entry.sentAt);
+    this.events?.onReply(reply, entry.sentAt);
   }
 
   private tick(): void {

@@ -58,6 +58,6 @@ async function prepare(connection: Connection, address: Address, route: Route): 
   throwErrors(replies);
 }
 
-export function isUnknownCommand(reply: Reply | undefined): boolean {
+function isUnknownCommand(reply: Reply | undefined): boolean {
   return reply instanceof CacheError && reply.message.includes("unknown command");
 }

@@ -45,7 +45,8 @@ export function throwErrors(replies: Reply[]): Reply[] {
 
 /** Returns true for the refusal of an argument above `--max-value`. The node then executes no later command. */
 export function isTooLarge(reply: Reply | undefined): reply is Refused {
-  return reply instanceof Refused && reply.message.startsWith("ERR Protocol error: invalid bulk length");
+  const start = "ERR Protocol error: invalid bulk length: an argument has at most";
+  return reply instanceof Refused && reply.message.startsWith(start);
 }
 
 /** Returns the error code of a refusal, such as `ERR`. Other replies give the empty string. */

@@ -1,8 +1,7 @@
 /** The public interface for writes to an SQL database, through a queue that merges them for `hoard-writer`. */
 import { databaseOf, parseAddresses } from "../connection/address.js";
-import { isUnknownCommand } from "../connection/handshake.js";
 import { type Reply, refusalCodeOf, textOf } from "../connection/resp.js";
-import { CacheError, DeadLetters, NotDone, Refused } from "../errors.js";
+import { CacheError, DeadLetters, NotDone } from "../errors.js";
 import { encodeText } from "../keys.js";
 import { RunningWork } from "../running-work.js";
 import { abortable, keepAlive, now } from "../runtime.js";
@@ -247,9 +246,6 @@ function encodeSelected(value: unknown, name: string): string {
 }
 
 function resultOf(reply: Reply): Reply {
-  if (refusalCodeOf(reply) === "ERR" && isUnknownCommand(reply)) {
-    throw new Refused("the node lacks the commands of Writes: upgrade the cluster to 0.1.4");
-  }
   if (reply instanceof CacheError) throw reply;
   return reply;
 }

@@ -108,7 +108,7 @@ class BaseCache(Generic[V]):
         return {name: it for name, it in vars(self).items() if name not in local}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update({"_verify": None} | state)
+        vars(self).update(state)
         self._functions = FunctionNames()
         self._states = _states_by_id.setdefault(self._id, States())
         self._attach()

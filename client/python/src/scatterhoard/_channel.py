@@ -372,9 +372,7 @@ class Channel:
         if type(reply) is TooLarge:
             size = max(map(len, command))
             request.replies.append(_too_large(size))
-            # Nodes before 0.1.3 do not state their limit.
-            limit = re.search(r"at most (\d+) bytes", str(reply))
-            raise _ClosedAtLimit(int(limit[1]) if limit else size - 1)
+            raise _ClosedAtLimit(int(re.findall(r"at most (\d+) bytes", str(reply))[0]))
         if self._argument_bytes_max:
             reply = self._refusal(command) or reply
         if request.on_reply:

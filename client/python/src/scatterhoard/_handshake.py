@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from ._address import Address
 from ._resp import Command, Malformed, NotLoggedIn, Push, Reply
 from ._runtime import Connection
-from .errors import Error, NotDone, PermissionDenied, Unavailable, WrongServer
+from .errors import Error, NotDone, Unavailable, WrongServer
 
 PROBE = (b"HOARD.PROBE",)
 
@@ -53,8 +53,7 @@ async def prepare(connection: Connection, address: Address, timeout: float, *, i
         if isinstance(reply, Unavailable):
             raise reply
         if isinstance(reply, Error):
-            advice = "; upgrade the cluster" if reply is probe and not isinstance(reply, PermissionDenied) else ""
-            raise WrongServer(f"{address.label} cannot serve this cache: {reply}{advice}")
+            raise WrongServer(f"{address.label} cannot serve this cache: {reply}")
     return probe
 
 

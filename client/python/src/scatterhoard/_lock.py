@@ -168,8 +168,7 @@ class Lock:
 
     def _read_if_owned(self, token: bytes) -> bytes | None:
         stored: bytes | None = self._execute((b"GET", self.name))
-        # In 0.1.3, `local.token` is the stored bytes.
-        if stored is None or stored in (token, self._acquired.get(token)):
+        if stored is None or stored == self._acquired.get(token):
             return stored
         with contextlib.suppress(Unreadable):
             if _as_bytes(self._codec.decode(stored)) == token:
@@ -178,7 +177,7 @@ class Lock:
 
     def _encodings(self, token: bytes) -> list[bytes]:
         """Returns the bytes that the key may have, for a release that cannot read it."""
-        encodings = [token]
+        encodings = []
         for form in token, token.decode(errors="replace"):
             try:
                 encodings.append(self._codec.encode(form))

@@ -27,7 +27,7 @@ from ._runtime import LoaderCall, Runtime, process_identity
 from ._settings import Route, milliseconds
 from ._sql_values import NAME, decode_value, encode_value, split_object
 from ._stats import Stats
-from .errors import DeadLetters, Error, Full, InDoubt, NotDone, NotWritten, Refused, Unavailable
+from .errors import DeadLetters, Error, Full, InDoubt, NotDone, NotWritten, Unavailable
 
 # A bucket remembers a sender for a minute. The other half is for a command on its way.
 RESEND_SECONDS_MAX = 30.0
@@ -199,8 +199,6 @@ class Queue:
 
 
 def _result(reply: Reply) -> Reply:
-    if isinstance(reply, Refused) and str(reply).startswith("unknown command"):
-        raise Refused("the node lacks the commands of Writes: upgrade the cluster to 0.1.4")
     if isinstance(reply, Error):
         raise reply
     return reply

@@ -138,6 +138,6 @@ def _error(text: str) -> Error:
         return NotLoggedIn(rest)
     if code in TRANSIENT_CODES or rest.startswith("max number of clients"):
         return NotDone(text)
-    if rest.startswith("Protocol error: invalid bulk length"):
+    if rest.startswith("Protocol error: invalid bulk length: an argument has at most"):
         return TooLarge(rest)
     return PermissionDenied(rest) if code == "NOPERM" else REFUSALS.get(code, Refused)(rest if code == "ERR" else text)

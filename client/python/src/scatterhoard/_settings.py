@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from types import EllipsisType
-from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict, get_args
+from typing import TYPE_CHECKING, TypeAlias, TypedDict, get_args
 
 from ._address import Address
 from ._codec import CodecName, CustomCodec
@@ -108,10 +108,6 @@ class Lifetime:
     period: float | None = None
     """That of a periodic refresh. It is a soft deadline without jitter."""
 
-    def __setstate__(self, state: list[Any]) -> None:
-        """The pickle of an earlier release has fewer fields."""
-        Lifetime.__init__(self, *state)
-
     def arguments(self, stored: bytes | None) -> list[bytes]:
         """Returns the value and the options for `HOARD.SET` and `HOARD.FILL`. None is a missing value."""
         # One random number for both deadlines keeps their ratio.
@@ -186,10 +182,6 @@ class Settings:
             raise ValueError(f"lease must be at most {LEASE_SECONDS_MAX} seconds")
         if self.max_staleness < 0.004:
             raise ValueError("max_staleness must be at least 0.004 seconds")
-
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        """The pickle of an earlier release lacks some options."""
-        vars(self).update(vars(Settings("memory://", "defaults", {})) | state)
 
     def lifetime(self, ttl: Ttl, soft_ttl: Ttl, tags: Tags) -> Lifetime:
         default = self._default

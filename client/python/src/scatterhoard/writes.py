@@ -26,10 +26,6 @@ Selected: TypeAlias = tuple[Mapping[str, Any] | None, int | None]
 
 
 class _Client:
-    # For objects that an earlier release has pickled.
-    _is_memory = False
-    _telemetry = Telemetry("", metrics=False, spans=False, span_keys=False)
-
     def __init__(
         self,
         urls: str | Sequence[str],
