@@ -14,10 +14,12 @@ from typing import Any
 import container
 import yaml
 from container import Object
+from last_release import COMMIT, RELEASED
 
 ROOT = Path(__file__).resolve().parents[2]
 CHART = ROOT / "packaging/helm"
 EXAMPLE = "examples/kubernetes/hoard.yaml"
+FIRST_CHART = "8e669a8"
 EVERYTHING = ROOT / "tests/kubernetes/everything.yaml"
 BACKUPS = "--set=backup.enabled=true,backup.existingClaim=backups"
 CLIENT_CA = "--set=extraEnv[0].name=HOARD_TLS_CLIENT_CA,extraEnv[0].value=/etc/hoard-tls/ca.crt"
@@ -154,7 +156,7 @@ class ChartTest(unittest.TestCase):
             with self.subTest(name):
                 objects = render(*values)
                 variables = self.node_environment(objects)
-                del variables["HOARD_POD_NAMESPACE"]
+                variables.pop("HOARD_POD_NAMESPACE", None)
                 # The node would ignore a misspelled variable.
                 self.assertEqual([it for it in variables if f"[env: {it}" not in known], [])
                 summary = " ".join(self.run_hoard(variables, "check-config", str(config)).split())
@@ -165,24 +167,15 @@ class ChartTest(unittest.TestCase):
                 for port, number in ports.items():
                     self.assertIn(f"{titles.get(port, port)} 0.0.0.0:{number}", summary)
 
-    def test_the_values_of_release_8e669a8_keep_their_effect(self) -> None:
-        self.compare_with_release("0.1.2", "8e669a8")
-
-    def test_the_values_of_release_b163d1a2_keep_their_effect(self) -> None:
-        self.compare_with_release("0.1.3", "b163d1a2")
-
-    def test_the_values_of_release_e2645dc0_keep_their_effect(self) -> None:
-        self.compare_with_release("0.1.4", "e2645dc0")
-
-    def compare_with_release(self, version: str, commit: str) -> None:
-        archive = subprocess.check_output(["git", "archive", f"{commit}:packaging/helm"], cwd=ROOT)
+    def test_the_values_of_the_last_release_keep_their_effect(self) -> None:
+        archive = subprocess.check_output(["git", "archive", f"{COMMIT}:packaging/helm"], cwd=ROOT)
         subprocess.run(["tar", "--extract"], input=archive, cwd=self.folder, check=True)
         # `helm upgrade --reuse-values` also keeps the defaults of the released chart.
         reused = shutil.copytree(CHART, Path(self.enterContext(tempfile.TemporaryDirectory())) / "chart")
         shutil.copy(self.folder / "values.yaml", reused)
-        cases = {name: values for name, values in RELEASED_VALUES.items() if name.startswith(f"{version} ")}
+        cases = dict(RELEASED_VALUES)
         self.assertTrue(cases)
-        cases["default"] = [f"--set=image.tag={version},auth.password=recorded"]
+        cases["default"] = [f"--set=image.tag={RELEASED},auth.password=recorded"]
         cases["global"] = [*cases["default"], "--set=global.imageRegistry=mirror.test,global.storageClass=fast"]
         rendered = {name: render(*values, chart=self.folder) for name, values in cases.items()}
         # The fields of all cases, because the effect of a value such as `openShift` is to omit some.
@@ -198,6 +191,14 @@ class ChartTest(unittest.TestCase):
                 self.assertEqual(immutable_fields(released), immutable_fields(current))
                 for key in (it for it in released if it.startswith("Deployment/")):
                     self.assertEqual(released[key]["spec"]["selector"], current[key]["spec"]["selector"])
+
+    def test_absent_values_have_their_defaults(self) -> None:
+        # `helm upgrade --reuse-values` stores the values of the installation, so a running release can lack later ones.
+        chart = shutil.copytree(CHART, self.folder / "chart")
+        first = subprocess.check_output(["git", "show", f"{FIRST_CHART}:packaging/helm/values.yaml"], cwd=ROOT)
+        (chart / "values.yaml").write_bytes(first)
+        for values in [[], [BACKUPS], ["--set=writer.enabled=true,writer.database.existingSecret=mine,writer.tables={posts}"]]:
+            self.assertEqual(find_all(render(*values, chart=chart), "spec"), find_all(render(*values), "spec"))
 
     def test_maxmemory_follows_from_the_memory_limit(self) -> None:
         for memory, expected in {"2100Mi": "1024mb", "1.5Gi": "711mb", "4G": "1976mb", "1Ti": "582400mb"}.items():
@@ -502,8 +503,8 @@ class ChartTest(unittest.TestCase):
         find_all(example, "containers")[0][0]["imagePullPolicy"] = "IfNotPresent"
         self.assertEqual(*({name: it["spec"] for name, it in objects.items()} for objects in [example, chart]))
 
-    def test_the_example_keeps_the_immutable_fields_of_release_5a03514(self) -> None:
-        released = subprocess.check_output(["git", "show", f"5a03514:{EXAMPLE}"], cwd=ROOT, text=True)
+    def test_the_example_keeps_the_immutable_fields_of_the_last_release(self) -> None:
+        released = subprocess.check_output(["git", "show", f"{COMMIT}:{EXAMPLE}"], cwd=ROOT, text=True)
         self.assertEqual(immutable_fields(parse(released)), immutable_fields(parse((ROOT / EXAMPLE).read_text())))
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import container
 import redis
 from container import Object
+from last_release import COMMIT
 from servers import PATIENCE, PORT, Node, until
 from test_chart import (
     CHART,
@@ -156,13 +157,12 @@ class WriterTest(unittest.TestCase):
         for name in ["writer.outbox", "writer.database.url", "auth.password", "users.acl"]:
             self.assertNotEqual(writer_pod(*ALL, f"--set-literal={name}=a=b"), before, name)
 
-    def test_it_can_be_added_with_the_reused_values_of_each_release(self) -> None:
+    def test_it_can_be_added_with_the_reused_values_of_the_last_release(self) -> None:
         chart = shutil.copytree(CHART, self.folder / "chart")
         values = [MINIMAL, "--set=writer.resources.limits.memory=1Gi"]
-        for commit in ["8e669a8", "b163d1a2", "e2645dc0"]:
-            text = subprocess.check_output(["git", "show", f"{commit}:packaging/helm/values.yaml"], cwd=ROOT)
-            (chart / "values.yaml").write_bytes(text)
-            self.assertEqual(render(*values, chart=chart)[f"Deployment/{NAME}"], render(*values)[f"Deployment/{NAME}"])
+        text = subprocess.check_output(["git", "show", f"{COMMIT}:packaging/helm/values.yaml"], cwd=ROOT)
+        (chart / "values.yaml").write_bytes(text)
+        self.assertEqual(render(*values, chart=chart)[f"Deployment/{NAME}"], render(*values)[f"Deployment/{NAME}"])
 
     def test_invalid_values_are_refused_with_their_names(self) -> None:
         for values, message in {

@@ -1,7 +1,7 @@
 """Operates the chart and the example in Kubernetes, while a client writes. No acknowledged write may be lost.
 
 Needs root, and its own namespaces for the network and for processes: see `scripts/test kubernetes`. HOARD_BIN and
-HOARD_RELEASED_BIN are the binaries of this release and of e2645dc0. Logs and volumes stay in the empty folder OUT.
+HOARD_RELEASED_BIN are the binaries of this release and of the last one. Logs and volumes stay in the empty folder OUT.
 """
 
 import contextlib
@@ -30,6 +30,7 @@ from control_plane import (
     wait_for,
 )
 from kubelet import Kubelet
+from last_release import COMMIT, RELEASED
 from writer import Client, Writer
 
 HERE = Path(__file__).resolve().parent
@@ -38,7 +39,6 @@ OUT = Path(os.environ["OUT"]).resolve()
 CHART = "packaging/helm"
 EXAMPLE = "examples/kubernetes/hoard.yaml"
 VERSION = yaml.safe_load((ROOT / CHART / "Chart.yaml").read_text())["appVersion"]
-RELEASED = "0.1.4"
 
 api: ControlPlane
 kubelet: Kubelet
@@ -217,7 +217,7 @@ class ChartTest(ClusterTest):
 
     def test_a_release_keeps_its_keys_from_installation_to_restore(self) -> None:
         backups = "backup.enabled=true,backup.existingClaim=backups,backup.keep=2"
-        shell(f"git archive --prefix=released/ e2645dc0:{CHART} | tar --extract --directory '{OUT}'")
+        shell(f"git archive --prefix=released/ {COMMIT}:{CHART} | tar --extract --directory '{OUT}'")
         # With --reuse-values, all upgrades of this release lack the values that were added since.
         self.install("cache", f"image.tag={RELEASED},{backups}", OUT / "released")
         self.start_writer()
@@ -410,14 +410,19 @@ class ExampleTest(ClusterTest):
         self.start_writer()
         self.verify("create")
 
-    def test_the_statefulset_of_5a03514_can_apply_the_example(self) -> None:
-        self.create(f"git show 5a03514:{EXAMPLE} | sed s/hoard:0.1.1/hoard:{RELEASED}/")
+    def test_the_statefulset_of_the_last_release_can_apply_the_example(self) -> None:
+        self.create(f"git show {COMMIT}:{EXAMPLE}")
         shell(f"kubectl apply -f {EXAMPLE}")
         self.verify("apply")
         self.assertEqual({it["zone"] for it in self.status()["members"]}, {"zone-0", "zone-1", "zone-2"})
 
     def test_the_steps_of_the_manual_add_volumes(self) -> None:
-        self.create(f"git show 5078941:{EXAMPLE} | sed s/hoard:0.1.0/hoard:{VERSION}/")
+        # The changes that the example names for a cache in memory only.
+        edits = [
+            "/name: HOARD_DATA_DIR/d; /name: HOARD_FSYNC/d; /^  volumeClaimTemplates:/,$d",
+            "s/^      volumes:$/&\\n        - {name: data, emptyDir: {}}/",
+        ]
+        self.create(f"sed '{'; '.join(edits)}' {EXAMPLE}")
         (page,) = ROOT.glob("docs/**/kubernetes.md")
         shell(re.search(r"# Add volumes to a cluster\n.*?```sh\n(.*?)```", page.read_text(), re.DOTALL)[1])
         self.verify("add volumes")
