@@ -4,12 +4,14 @@
 - In a `console` block, a command follows `$ `, and continues on indented lines. Its standard output follows it.
   There, the line `…` stands for any lines, and `…` within a line for any text.
 - A command must succeed, unless its comment says "exits with 1". With "repeat until", it is repeated until it matches.
-- Another `python` block is run. A comment after `print` begins with its output.
+- Another `python` or `js` block is run. A comment after `print` or `console.log` begins with its output, or describes it
+  if it begins with "the". JavaScript needs a build of client/js.
 - Other blocks, such as `sh`, are not run.
+- A page without commands gets one node. Its programs that need Django or a worker are left to the tests of the libraries.
 
-The differences from a reader's machine are in `adapt` and in stand_ins.sh. Also restarts the node of the first command
-of docs/choosing.md. HOARD_BIN, HOARD_WRITER_BIN and HOARD_EXAMPLE_BIN are the programs, and HOARD_TEST_PORT is the first
-port of a cluster.
+The differences from a reader's machine are in `adapt` and in stand_ins.sh. For docs/choosing.md, it only starts and
+restarts the node of the first command. HOARD_BIN, HOARD_WRITER_BIN and HOARD_EXAMPLE_BIN are the programs, and
+HOARD_TEST_PORT is the first port of a cluster.
 """
 
 import argparse
@@ -33,6 +35,13 @@ OFFSETS = {7001: 0, 8001: 1000, 9001: 2000, 3001: 3000, 6379: 0, 8379: 2000, 163
 PORTS = {str(first + node): str(PORT + offset + node) for first, offset in OFFSETS.items() for node in range(3)}
 BLOCK = re.compile(r"(?:Save\sthis\sas\s`([^`]+)`:\n\n)?^```(\S*)\n(.*?)^```", re.DOTALL | re.MULTILINE)
 STEP = re.compile(r"^\$ (.*(?:\n  .*)*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
+PRINTED = re.compile(r"^(?:print|console\.log)\(.*(?:#|//) ([^,:;\n]*)", re.MULTILINE)
+NEEDS_MORE_THAN_A_NODE = re.compile("django|wait_until_written")
+INTERPRETERS = {
+    "python": f'PYTHONPATH="$ROOT/client/python/src" {shlex.quote(sys.executable)} program',
+    # In its own folder, a package can import itself by its name.
+    "js": 'env --chdir "$ROOT/client/js" node --input-type=module <program',
+}
 # Enough for an installation or a build.
 TIMEOUT_SECONDS = 600
 REPEAT_SECONDS = 90
@@ -105,9 +114,26 @@ class Shell:
         subprocess.run([self._clone / "scripts/cluster", "down"], stdout=subprocess.DEVNULL, check=True)
 
 
+def run_program(shell: Shell, language: str, text: str) -> None:
+    # During a change of leaders, a cache may call its loader instead of waiting.
+    shell.check(f"hoard ready --wait=1m --http={PORT + 2000}", "…\n")
+    shell.save("program", text)
+    lines = ["…" if it.startswith("the ") else it for it in PRINTED.findall(text)]
+    shell.check(INTERPRETERS[language], "\n".join([*lines, ""]))
+
+
+def run_programs(page: str) -> None:
+    blocks = BLOCK.findall(adapt(page))
+    programs = [(kind, text) for _, kind, text in blocks if kind in INTERPRETERS and not NEEDS_MORE_THAN_A_NODE.search(text)]
+    if not programs:
+        sys.exit("the page has no commands and no programs")
+    with tempfile.TemporaryDirectory() as folder, closing(Shell(Path(folder))) as shell:
+        shell.check(f"scripts/cluster up 1 --port {PORT} >/dev/null", "")
+        for language, text in programs:
+            run_program(shell, language, text)
+
+
 def follow(page: str) -> None:
-    if "```console\n$ " not in page:
-        sys.exit("the page has no commands")
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         shell = stack.enter_context(closing(Shell(folder)))
@@ -123,17 +149,12 @@ def follow(page: str) -> None:
             elif language == "console":
                 for command, expected in STEP.findall(text):
                     shell.check(command, expected)
-            elif language == "python":
-                # During a change of leaders, a cache may call its loader instead of waiting.
-                shell.check(f"hoard ready --wait=1m --http={PORT + 2000}", "…\n")
-                shell.save("program.py", text)
-                lines = re.findall(r"^print.*# ([^,\n]*)", text, re.MULTILINE)
-                command = f'PYTHONPATH="$ROOT/client/python/src" {shlex.quote(sys.executable)} program.py'
-                shell.check(command, "\n".join([*lines, ""]))
+            elif language in INTERPRETERS:
+                run_program(shell, language, text)
 
 
-def restart_recipe() -> None:
-    _, _, recipe = BLOCK.findall((ROOT / "docs/choosing.md").read_text(encoding="utf-8"))[0]
+def restart_recipe(page: str) -> None:
+    _, _, recipe = BLOCK.findall(page)[0]
     with tempfile.TemporaryDirectory() as folder, closing(Shell(Path(folder))) as shell:
         for count in (1, 2):
             shell.check(f"{recipe.strip()} --any-key=127.0.0.1:{PORT} --state-dir=state >>node.log 2>&1 &", "")
@@ -150,8 +171,13 @@ def main() -> None:
     parser.add_argument("pages", nargs="+", type=Path)
     for path in parser.parse_args().pages:
         print(f"following {path}", flush=True)
-        follow(path.read_text(encoding="utf-8"))
-    restart_recipe()
+        page = path.read_text(encoding="utf-8")
+        if path.name == "choosing.md":
+            restart_recipe(page)
+        elif "```console\n$ " in page:
+            follow(page)
+        else:
+            run_programs(page)
 
 
 if __name__ == "__main__":
