@@ -1,4 +1,4 @@
-//! A producer with the libraries of release 0.1.3, which `scripts/release-binary b163d1a2 producer` builds. Its arguments
+//! A producer, which `scripts/release-binary COMMIT producer` also builds with the libraries of a release. Its arguments
 //! are addresses of nodes. For each line of input, an id, it likes that post, and prints the id with the outcome.
 
 use scatterhoard_writes::{Counter, Reason, WriteError, Writes};
