@@ -10,7 +10,7 @@ from postgres import Postgres
 from servers import PATIENCE, PORT, Cluster, Node, Relay, start_thread, until
 
 import scatterhoard
-from scatterhoard._link import Link
+from scatterhoard._connection.link import Link
 
 # No test that needs an answer or a lease must lose it because the machine is busy.
 PATIENT = {"timeout": PATIENCE, "lease": 2 * PATIENCE}
@@ -57,7 +57,7 @@ def _as_in_separate_processes(request, monkeypatch):
     """Each cache has its own connection, to the first address that works."""
     if not request.node.get_closest_marker("shared"):
         monkeypatch.setattr(Link, "shared", lambda route, runtime: Link(route, runtime.sibling()))
-        monkeypatch.setattr("scatterhoard._channel.spread", list)
+        monkeypatch.setattr("scatterhoard._connection.channel.spread", list)
 
 
 @pytest.fixture

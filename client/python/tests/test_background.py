@@ -23,7 +23,7 @@ from loads import near_hit
 from servers import PATIENCE, until
 
 from scatterhoard import AsyncCache, Cache, Refresh
-from scatterhoard._compare import have_same_content
+from scatterhoard._values.compare import have_same_content
 from scatterhoard.django import ScatterhoardCache
 
 VERIFY = {"verify": 1, "verify_delay": 0.01, "verify_concurrency": 100, **PATIENT}

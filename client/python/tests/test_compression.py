@@ -12,7 +12,7 @@ from loads import never
 
 from scatterhoard import AsyncCache, Cache
 from scatterhoard._codec import Codec
-from scatterhoard._format import has_stamp, stamped, unwrap, wrap
+from scatterhoard._values.format import has_stamp, stamped, unwrap, wrap
 from scatterhoard.django import ScatterhoardCache
 
 LONG = "la " * 2000

@@ -16,7 +16,7 @@ from scatterhoard import AsyncCache
 
 @pytest.fixture(autouse=True)
 def _quick_checks(monkeypatch):
-    monkeypatch.setattr("scatterhoard._deadlock.CHECK_SECONDS", 0.01)
+    monkeypatch.setattr("scatterhoard._loading.deadlock.CHECK_SECONDS", 0.01)
 
 
 @pytest.mark.parametrize("place", ["cache", "process", "cluster"])

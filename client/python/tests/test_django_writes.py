@@ -23,8 +23,10 @@ from loads import in_thread
 from servers import PATIENCE, PORT
 from test_writes import NOON, example
 
-from scatterhoard import NotDone, Refused, _django_worker, _django_writes
-from scatterhoard._django_worker import databases_of
+from scatterhoard import NotDone, Refused
+from scatterhoard._django import worker as django_worker
+from scatterhoard._django.worker import databases_of
+from scatterhoard._django.writes import _warn_of_uncommitted
 from scatterhoard.django import AsyncWrites, Writes
 
 
@@ -257,7 +259,7 @@ async def awaited(call):
 
 
 def test_a_load_includes_the_open_transaction_on_request(unwritten, writes, node, name, alias, post, caplog):
-    _django_writes._warn_of_uncommitted.cache_clear()
+    _warn_of_uncommitted.cache_clear()
     other = AsyncWrites(node.url(2), name, using=alias, timeout=PATIENCE)
     daily = unwritten.row(Daily, post=post, day=date.max)
     unwritten.add(post, "likes", 2)
@@ -299,7 +301,7 @@ def test_direct_writes_count_once_in_threads_and_end_with_a_rollback(alias, post
 def as_in_a_test_runner():
     setup_test_environment()
     try:
-        with mock.patch.object(_django_worker, "TEST_PROBE_SECONDS_MAX", PATIENCE):
+        with mock.patch.object(django_worker, "TEST_PROBE_SECONDS_MAX", PATIENCE):
             yield
     finally:
         teardown_test_environment()
@@ -324,7 +326,7 @@ def test_a_copy_of_the_database_cannot_use_its_queue(writes, node, alias, post, 
     with monkeypatch.context() as patch, contextlib.closing(connection), contextlib.ExitStack() as stack:
         stack.callback(databases_of.cache_clear)
         patch.setitem(connection.settings_dict, "NAME", copy)
-        patch.setattr(_django_worker, "PROBE_SECONDS_MAX", PATIENCE)
+        patch.setattr(django_worker, "PROBE_SECONDS_MAX", PATIENCE)
         if is_test:
             # Views are first imported after the runner has replaced the database.
             databases_of.cache_clear()
@@ -343,9 +345,9 @@ def test_a_copy_of_the_database_cannot_use_its_queue(writes, node, alias, post, 
 
 
 def test_a_second_address_queues_its_writes_while_the_worker_is_stopped(unwritten, alias, post, monkeypatch):
-    monkeypatch.setattr(_django_worker, "PROBE_SECONDS_MAX", 0.01)
+    monkeypatch.setattr(django_worker, "PROBE_SECONDS_MAX", 0.01)
     monkeypatch.setitem(connections[alias].settings_dict, "PORT", 5432)
-    with mock.patch.object(_django_worker, "_gets_probes", wraps=_django_worker._gets_probes) as probe:
+    with mock.patch.object(django_worker, "_gets_probes", wraps=django_worker._gets_probes) as probe:
         for _ in range(3):
             unwritten.add(post, "likes")
     assert (unwritten.load(post)["likes"], probe.call_count) == (3, 1)
@@ -462,7 +464,7 @@ def test_a_backend_that_sets_the_path_with_each_cursor_is_followed(unwritten, al
 
 def test_requests_on_one_connection_look_a_table_up_once(unwritten, alias, post):
     unwritten.add(post, "likes")
-    with mock.patch("scatterhoard._django_schemas.query") as query:
+    with mock.patch("scatterhoard._django.schemas.query") as query:
         for _ in range(3):
             with transaction.atomic(alias), transaction.atomic(alias):
                 post.save()

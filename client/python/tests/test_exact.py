@@ -29,9 +29,10 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from servers import ROOT
 
-from scatterhoard import Cache, _exact
+from scatterhoard import Cache
 from scatterhoard._codec import TABLE_BYTES_MIN, Codec, Unreadable
-from scatterhoard._format import marker, stamped, wrap
+from scatterhoard._values import exact
+from scatterhoard._values.format import marker, stamped, wrap
 
 # The second 2:30 of that night.
 MOMENT = datetime(2031, 10, 26, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
@@ -291,12 +292,12 @@ CELLS = [
 def test_the_comparison_by_columns_finds_a_difference_in_one_cell(row):
     for one, other in itertools.permutations(CELLS, 2):
         for rest in one, other, "text":
-            assert not _exact.need_no_patch(*([[row(rest), row(rest), row(it)]] for it in (one, other)))
+            assert not exact.need_no_patch(*([[row(rest), row(rest), row(it)]] for it in (one, other)))
 
 
 @pytest.mark.parametrize("row", [ROWS[0], ROWS[1], Row])
 def test_plain_rows_are_not_compared_one_by_one(row, monkeypatch):
-    monkeypatch.delattr(_exact, "difference")
+    monkeypatch.delattr(exact, "difference")
     rows = [row(it) for it in (None, 1000, 1.5, "text", ["a"], MOMENT.astimezone(UTC))] * 50
     assert call_twice(list[type(rows[0])], rows) == (rows, rows, True)
 

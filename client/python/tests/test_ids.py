@@ -16,9 +16,9 @@ from loads import in_thread
 from servers import PATIENCE, until
 from test_processes import FORK, run_forked
 
-from scatterhoard import InDoubt, NotDone, PermissionDenied, Refused, _id_lease, ids
-from scatterhoard._id_lease import Config, Lease
-from scatterhoard._threads import run
+from scatterhoard import InDoubt, NotDone, PermissionDenied, Refused, ids
+from scatterhoard._ids.lease import Config, Lease
+from scatterhoard._runtime.threads import run
 from scatterhoard.ids import AsyncIdGenerator, IdGenerator
 
 AT_ONCE = {"first_use": "use_at_once", "preferred": 3, "timeout": PATIENCE}
@@ -33,7 +33,7 @@ def claim(client, name, number=3):
 def clock(monkeypatch):
     """The wall clock stands still at `clock[0]` milliseconds."""
     clock = [time.time_ns() // 1_000_000]
-    monkeypatch.setattr(_id_lease, "wall_ns", lambda: clock[0] * 1_000_000)
+    monkeypatch.setattr("scatterhoard._ids.lease.wall_ns", lambda: clock[0] * 1_000_000)
     return clock
 
 
@@ -106,7 +106,7 @@ def test_ids_stop_in_an_outage_and_continue_after_it(relay, client, name):
 
 
 def test_lasting_errors_are_raised_at_once(node, client, name, monkeypatch):
-    monkeypatch.setattr(_id_lease, "WORKER_IDS_COUNT", 1)
+    monkeypatch.setattr("scatterhoard._ids.lease.WORKER_IDS_COUNT", 1)
     client.execute_command("ACL", "SETUSER", name, "on", ">secret", "+hoard.probe")
     with pytest.raises(PermissionDenied):
         IdGenerator.lease(node.url().replace("//", f"//{name}:secret@"), name, **AT_ONCE)
@@ -161,7 +161,7 @@ class UnreliableStore:
 
 
 def test_a_late_renewal_waits_for_a_successor_that_a_recovery_has_lost(clock, monkeypatch):
-    monkeypatch.setattr("scatterhoard._id_sequence.monotonic", lambda: 0)
+    monkeypatch.setattr("scatterhoard._ids.sequence.monotonic", lambda: 0)
     store = UnreliableStore(SimpleNamespace(random=lambda: 1))
     first, second = (Lease(Config("a", 0, 0, 2000, waits_for_lost_keys=True), store) for _ in range(2))
 
@@ -182,9 +182,9 @@ def test_a_late_renewal_waits_for_a_successor_that_a_recovery_has_lost(clock, mo
 @pytest.mark.parametrize("fault", ["wrong clocks", "lost keys", "recoveries"])
 def test_no_id_is_repeated_in_a_random_history(fault, seed, clock, monkeypatch):
     """Time has steps of 100 ms, so that two holders of a worker id collide. No monotonic clock stops them."""
-    monkeypatch.setattr("scatterhoard._id_sequence.monotonic", lambda: 0)
-    monkeypatch.setattr(_id_lease, "WORKER_IDS_COUNT", 2)
-    monkeypatch.setattr(_id_lease, "KEYS_COUNT_MAX", 2)
+    monkeypatch.setattr("scatterhoard._ids.sequence.monotonic", lambda: 0)
+    monkeypatch.setattr("scatterhoard._ids.lease.WORKER_IDS_COUNT", 2)
+    monkeypatch.setattr("scatterhoard._ids.lease.KEYS_COUNT_MAX", 2)
     store, config = UnreliableStore(chance := random.Random(seed)), Config("a", 0, 0, 2000, waits_for_lost_keys=True)
     leases, offsets, replica, issued = [Lease(config, store) for _ in range(3)], [0, 400, 900], {}, []
     for now in range(100_000, 400_000, 100):

@@ -19,7 +19,7 @@ from loads import in_thread, near_hit, never
 from servers import PATIENCE, ROOT, start_thread, until
 
 from scatterhoard import AsyncCache, Cache
-from scatterhoard._threads import Connection
+from scatterhoard._runtime.threads import Connection
 
 pytestmark = pytest.mark.shared
 
@@ -290,7 +290,7 @@ def test_a_cancelled_write_overtakes_no_later_change(relay, name, cache, change,
             relay.hold_after = None
             await later
 
-    monkeypatch.setattr("scatterhoard._cluster.UNTESTED_SECONDS_MAX", 0)
+    monkeypatch.setattr("scatterhoard._connection.cluster.UNTESTED_SECONDS_MAX", 0)
     relay.hold_after = held
     asyncio.run(main())
     stored = cache.get_many([1, 3])
@@ -307,7 +307,7 @@ def test_a_cancelled_write_overtakes_no_change_on_another_connection(relay, node
             change(other)
             relay.hold_after = None
 
-    monkeypatch.setattr("scatterhoard._channel.spread", list)
+    monkeypatch.setattr("scatterhoard._connection.channel.spread", list)
     other, relay.hold_after = Cache([node.url(), relay.url], name, **PATIENT), b"HELLO"
     asyncio.run(main())
     assert b"cancelled" not in relay.requests
@@ -322,7 +322,7 @@ def test_the_last_of_many_slow_cancelled_writes_is_stored(relay, name, cache, mo
             await asyncio.sleep(0.02)
             relay.hold_after = None
 
-    monkeypatch.setattr("scatterhoard._cluster.PENDING_SECONDS_MIN", 0.001)
+    monkeypatch.setattr("scatterhoard._connection.cluster.PENDING_SECONDS_MIN", 0.001)
     relay.hold_after = b"HELLO"
     asyncio.run(main())
     assert (cache.get(1), relay.requests.count(b"HOARD.SET"), relay.requests.count(b"DEL")) == (49, 1, 0)

@@ -99,7 +99,7 @@ def test_a_marker_soon_expires_without_its_process(late_load, client, name):
 @pytest.fixture
 def renewals(monkeypatch, client):
     """Waits for two more attempts to renew a marker."""
-    monkeypatch.setattr("scatterhoard._late.RENEWAL_SECONDS", 0.01)
+    monkeypatch.setattr("scatterhoard._loading.late.RENEWAL_SECONDS", 0.01)
 
     def count():
         return client.info("commandstats")["cmdstat_hoard.get"]["calls"]

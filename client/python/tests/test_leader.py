@@ -10,8 +10,6 @@ import pytest
 from loads import in_thread
 from servers import PATIENCE, until
 
-from scatterhoard import _leader
-
 DATABASE = 7
 
 
@@ -45,8 +43,8 @@ def without_leaderships(node):
 
 
 def test_a_cache_follows_the_leader_and_no_call_fails_or_misses_its_own_write(cluster, connect, name, monkeypatch):
-    monkeypatch.setattr(_leader, "CHECK_SECONDS_MAX", 0.2)
-    monkeypatch.setattr(_leader, "SEARCH_SECONDS_MIN", 0.2)
+    monkeypatch.setattr("scatterhoard._connection.leader.CHECK_SECONDS_MAX", 0.2)
+    monkeypatch.setattr("scatterhoard._connection.leader.SEARCH_SECONDS_MIN", 0.2)
     leader = cluster.leader(name, DATABASE)
     cache = connect(others_first(cluster, leader), prefer_leader=True, near_bytes=1 << 20)
     is_done = threading.Event()
@@ -71,7 +69,7 @@ def test_a_cache_follows_the_leader_and_no_call_fails_or_misses_its_own_write(cl
 
 
 def test_the_node_changes_at_most_once_a_minute(cluster, connect, name, monkeypatch):
-    monkeypatch.setattr(_leader, "CHECK_SECONDS_MAX", 0)
+    monkeypatch.setattr("scatterhoard._connection.leader.CHECK_SECONDS_MAX", 0)
     leader = cluster.leader(name, DATABASE)
     cache = connect(others_first(cluster, leader), prefer_leader=True)
     began = time.monotonic()

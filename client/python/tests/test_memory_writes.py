@@ -64,7 +64,7 @@ def test_only_memory_records_and_it_has_a_limit(node, name, monkeypatch):
         Writes(node.url()).take_recorded()
     with pytest.raises(ValueError, match="the only URL"):
         Writes([node.url(), "memory://"])
-    monkeypatch.setattr("scatterhoard._memory_queue.RECORDED_COUNT_MAX", 1)
+    monkeypatch.setattr("scatterhoard._writes.memory_queue.RECORDED_COUNT_MAX", 1)
     Writes("memory://", name).delete(POST)
     with pytest.raises(Full, match="take_recorded"):
         Writes("memory://", name).delete(POST)

@@ -8,8 +8,8 @@ from loads import HeldLoad, in_thread, near_hit, never
 from servers import PATIENCE, PORT, until
 
 from scatterhoard import InDoubt, NotDone, Overloaded, Unavailable
-from scatterhoard._cluster import Cluster
-from scatterhoard._outage import Breaker, PendingInvalidations
+from scatterhoard._connection.cluster import Cluster
+from scatterhoard._connection.outage import Breaker, PendingInvalidations
 from scatterhoard.django import ScatterhoardCache
 
 CLOSED = f"redis://127.0.0.1:{PORT + 8}"
@@ -76,7 +76,7 @@ def test_a_key_with_a_pending_removal_is_not_served_and_close_reports_it(connect
 
 
 def test_a_lease_that_arrives_too_late_is_released(connect, relay, monkeypatch):
-    monkeypatch.setattr("scatterhoard._channel.SILENCE_TIMEOUTS", 10 * PATIENCE)
+    monkeypatch.setattr("scatterhoard._connection.channel.SILENCE_TIMEOUTS", 10 * PATIENCE)
     cache = connect(relay.url, timeout=0.3)
     until(lambda: succeeds(lambda: cache.get_many([1]) == {}))
     relay.hold_after = b"LEASE"
@@ -136,7 +136,7 @@ def test_an_invalidation_that_is_added_again_needs_another_confirmation():
 
 
 def test_each_cause_of_an_outage_is_logged_once(connect, relay, client, name, caplog, monkeypatch):
-    monkeypatch.setattr("scatterhoard._outage.BREAKER_PAUSE_SECONDS", 0)
+    monkeypatch.setattr("scatterhoard._connection.outage.BREAKER_PAUSE_SECONDS", 0)
     client.execute_command("ACL", "SETUSER", name, "on", ">pass", "~*", "+@all")
     cache = connect(relay.url.replace("//", f"//{name}:pass@"), timeout=0.1)
     until(lambda: succeeds(lambda: cache.get_many([1]) == {}))
@@ -162,7 +162,7 @@ def may_retry(monkeypatch):
         await retry(self)
 
     monkeypatch.setattr(Cluster, "_retry_pending", held)
-    monkeypatch.setattr("scatterhoard._outage.BREAKER_PAUSE_SECONDS", 0)
+    monkeypatch.setattr("scatterhoard._connection.outage.BREAKER_PAUSE_SECONDS", 0)
     yield event
     event.set()
 

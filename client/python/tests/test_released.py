@@ -13,7 +13,7 @@ from loads import never
 from servers import ROOT
 
 from scatterhoard import Writes, ids
-from scatterhoard._format import zstd
+from scatterhoard._values.format import zstd
 
 # The suffixes of their modules, whose names are part of keys and values.
 RELEASES = {"0.1.2": "", "0.1.3": "_0_1_3", "0.1.4": "_0_1_4", "0.1.5": "_0_1_5"}

@@ -18,8 +18,8 @@ from conftest import PATIENT
 from servers import PATIENCE, ROOT
 
 from scatterhoard import Cache
-from scatterhoard._cluster import token_of
 from scatterhoard._codec import Codec, Unreadable
+from scatterhoard._connection.cluster import token_of
 from scatterhoard._keys import encode_key, slot_of
 
 LINES = (ROOT / "client/tests/shared_values.txt").read_text().splitlines()[1:]

@@ -294,8 +294,8 @@ def test_a_refusal_after_a_lost_reply_is_in_doubt(connect, relay, client, name, 
         return pending_likes() and client.execute_command("ACL", "SETUSER", name, "-hoard.write")
 
     # The time ends at the second resend.
-    real = scatterhoard._queue.monotonic
-    monkeypatch.setattr("scatterhoard._queue.monotonic", lambda: real() + 30 * (len(sent_ids(relay)) > 2))
+    real = scatterhoard._writes.queue.monotonic
+    monkeypatch.setattr("scatterhoard._writes.queue.monotonic", lambda: real() + 30 * (len(sent_ids(relay)) > 2))
     assert isinstance(lose_reply(relay, lambda: writes.add(POST, "likes"), revoke), InDoubt)
     with pytest.raises(scatterhoard.PermissionDenied):
         writes.add(POST, "likes")
@@ -304,8 +304,10 @@ def test_a_refusal_after_a_lost_reply_is_in_doubt(connect, relay, client, name, 
 
 def test_nothing_is_resent_after_thirty_seconds(connect, relay, pending_likes, monkeypatch):
     """The process is suspended while it connects again."""
-    writes, real = connect(relay.url), scatterhoard._queue.monotonic
-    monkeypatch.setattr("scatterhoard._queue.monotonic", lambda: real() + 30 * (relay.requests.count(b"HELLO") > 1))
+    writes, real = connect(relay.url), scatterhoard._writes.queue.monotonic
+    monkeypatch.setattr(
+        "scatterhoard._writes.queue.monotonic", lambda: real() + 30 * (relay.requests.count(b"HELLO") > 1)
+    )
     assert isinstance(lose_reply(relay, lambda: writes.add(POST, "likes"), pending_likes), InDoubt)
     assert len(sent_ids(relay)) == 1
 
@@ -387,8 +389,10 @@ def test_metrics_and_spans_have_each_outcome_and_no_data(kind, node, relay, name
         writes.push(POST, "likes", "secret")
     with pytest.raises(scatterhoard.NotWritten):
         writes.wait_until_written(0.01)
-    real = scatterhoard._queue.monotonic
-    monkeypatch.setattr("scatterhoard._queue.monotonic", lambda: real() + 30 * (relay.requests.count(b"HELLO") == 1))
+    real = scatterhoard._writes.queue.monotonic
+    monkeypatch.setattr(
+        "scatterhoard._writes.queue.monotonic", lambda: real() + 30 * (relay.requests.count(b"HELLO") == 1)
+    )
     lose_reply(relay, lambda: writes.add(POST, "likes"), lambda: pending_likes() == 2)
     writes.load(POST, lambda _: (None, None))
     Writes(node.url(), name, timeout=PATIENCE, spans=True, span_keys=True).delete(POST)

@@ -6,7 +6,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from scatterhoard import _cluster
+from scatterhoard._connection.cluster import Cluster
 from scatterhoard._queries import installation, memo, reader, sessions, store
 
 
@@ -82,7 +82,7 @@ class Outages:
     def __init__(self) -> None:
         self.count = 0
         self._lock = threading.Lock()
-        _wrap(_cluster.Cluster, "delete_later", self._delete_later)
+        _wrap(Cluster, "delete_later", self._delete_later)
 
     def watch(self) -> Callable[[], bool]:
         """The result returns true if there was one since this call."""

@@ -1,17 +1,18 @@
 """Two-level cache for Scatterhoard. The guide is `docs/library/python.md` in the repository.
 
-`cache` and `async_cache` are the interfaces. Both run the same core (`_loading`, `_cluster`, `_channel`), which reaches
-sockets, threads and tasks only through `_runtime`. So does `_queue`, the core of `writes`.
+`cache` and `async_cache` are the interfaces. Both run the same core (`_loading`, `_connection`), which reaches
+sockets, threads and tasks only through `_runtime`. So does `_writes`, the core of `writes`. `tests/test_imports.py` has
+the order of the modules.
 """
 
 from ._codec import CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key
+from ._loading.refresh import Refresh
 from ._queries.api import Queries
 from ._queries.installation import InstallFailed, TableStatus
 from ._queries.options import QueryOptions
 from ._queries.reports import Explanation, Outcome, QueryStats
-from ._refresh import Refresh
 from ._rows import Row, Table
 from ._settings import Options
 from ._sql_values import Json

@@ -7,18 +7,18 @@ import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
-from ._background import Caller, KeyedCall
-from ._binding import Unbindable, bind
 from ._codec import OTHER_CODEC, Codec, CodecName, CustomCodec, needs_type
+from ._connection.memory import NearMemory
 from ._functions import FunctionKeys, FunctionNames, return_type
 from ._interruption import raise_interruption
 from ._keys import Key, encode_key
 from ._loading import KEY_BYTES_MAX, Core
-from ._memory import NearMemory
+from ._loading.background import Caller, KeyedCall
+from ._loading.binding import Unbindable, bind
+from ._loading.process import Encoded, Process
+from ._loading.refresh import Refresh, Registration
 from ._methods import Invalidation, Method
 from ._near import NearCache
-from ._process import Encoded, Process
-from ._refresh import Refresh, Registration
 from ._runtime import Loader, LoaderCall, Runtime, process_identity
 from ._settings import Lifetime, Options, Settings, Tags, Ttl
 from ._stats import Stats

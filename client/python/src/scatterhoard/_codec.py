@@ -10,9 +10,9 @@ from typing import Any, Literal, Protocol, Self, TypeAlias
 import msgspec
 import msgspec.inspect
 
-from . import _exact, _models
-from ._format import LZ4, VALUE_BYTES_MAX, ZSTD, Compression, unwrap, wrap
 from ._interruption import raise_interruption
+from ._values import exact, models
+from ._values.format import LZ4, VALUE_BYTES_MAX, ZSTD, Compression, unwrap, wrap
 
 CodecName: TypeAlias = Literal["msgpack", "json", "pickle"]
 
@@ -77,7 +77,7 @@ class Codec:
             self._dump, self._load = partial(pickle.dumps, protocol=5), pickle.loads
         else:
             module: Any = msgspec.json if choice == "json" else msgspec.msgpack
-            self._dump, self._load = module.Encoder(enc_hook=_models.to_plain).encode, _decoder(module, self._type)
+            self._dump, self._load = module.Encoder(enc_hook=models.to_plain).encode, _decoder(module, self._type)
             _keep_picklable(self._type)
         return self
 
@@ -94,7 +94,7 @@ class Codec:
             raise ValueError(f"a value of {len(body)} bytes exceeds the maximum of {VALUE_BYTES_MAX}; cache its parts")
         stored = wrap(self.header, body, patch, self._compression)
         if patch and len(stored) > VALUE_BYTES_MAX:
-            raise _exact.Altered(f"with its exact types it exceeds {VALUE_BYTES_MAX} bytes; cache its parts")
+            raise exact.Altered(f"with its exact types it exceeds {VALUE_BYTES_MAX} bytes; cache its parts")
         return stored
 
     def decode(self, stored: bytes) -> Any:
@@ -104,7 +104,7 @@ class Codec:
                 return self._load(stored[1:])
             body, patch = unwrap(self.header, stored)
             decoded = self._load(body)
-            return _exact.apply(msgspec.msgpack.decode(patch), decoded, self._body(body)) if patch else decoded
+            return exact.apply(msgspec.msgpack.decode(patch), decoded, self._body(body)) if patch else decoded
         # Unpickling and `__post_init__` can raise anything.
         except Exception as error:
             raise_interruption(error)
@@ -129,8 +129,8 @@ class Codec:
             _check_types(value, decoded, self._advice())
         return body, _patch(value, decoded, self._body(body))
 
-    def _body(self, body: bytes) -> _exact.Body:
-        return _exact.Body(body, msgspec.json.decode if self._choice == "json" else msgspec.msgpack.decode)
+    def _body(self, body: bytes) -> exact.Body:
+        return exact.Body(body, msgspec.json.decode if self._choice == "json" else msgspec.msgpack.decode)
 
     def _advice(self) -> str:
         if self._type is Any:
@@ -155,11 +155,11 @@ def _decoder(module: Any, value_type: Any) -> Callable[[bytes], Any]:
     # For `object`, msgspec would call the hook at each read.
     value_type = Any if value_type is object else value_type
     try:
-        decode: Callable[[bytes], Any] = module.Decoder(value_type, dec_hook=_models.from_plain).decode
+        decode: Callable[[bytes], Any] = module.Decoder(value_type, dec_hook=models.from_plain).decode
     except TypeError:
-        if not _models.has_model(value_type):
+        if not models.has_model(value_type):
             raise
-        validate = _models.validator(value_type)
+        validate = models.validator(value_type)
         return lambda body: validate(module.decode(body))
     return decode
 
@@ -189,24 +189,24 @@ def _keep_picklable(value_type: Any) -> None:
 def _is_same_table(value: Any, decoded: Any, size_bytes: int) -> bool:
     """A shortcut for large values. After false, the comparison of each part decides, and reports errors."""
     try:
-        return size_bytes >= TABLE_BYTES_MIN and _exact.need_no_patch([value], [decoded])
+        return size_bytes >= TABLE_BYTES_MIN and exact.need_no_patch([value], [decoded])
     except Exception as error:
         raise_interruption(error)
         return False
 
 
-def _patch(value: Any, decoded: Any, body: _exact.Body) -> bytes:
+def _patch(value: Any, decoded: Any, body: exact.Body) -> bytes:
     try:
-        if not (difference := _exact.difference(value, decoded, _exact.Mode.PARTIAL)):
+        if not (difference := exact.difference(value, decoded, exact.Mode.PARTIAL)):
             return b""
         patch = msgspec.msgpack.encode(difference)
-        restored = _exact.apply(msgspec.msgpack.decode(patch), decoded, body)
-        if not _is_same_table(value, restored, len(patch)) and _exact.difference(value, restored):
-            raise _exact.Altered("decoding would change it; convert it to plain data")
+        restored = exact.apply(msgspec.msgpack.decode(patch), decoded, body)
+        if not _is_same_table(value, restored, len(patch)) and exact.difference(value, restored):
+            raise exact.Altered("decoding would change it; convert it to plain data")
     # Comparisons and properties can raise anything.
     except Exception as error:
         raise_interruption(error)
-        raise _exact.Altered(f"cannot cache this {type(value).__qualname__}: {error}, {OTHER_CODEC}") from error
+        raise exact.Altered(f"cannot cache this {type(value).__qualname__}: {error}, {OTHER_CODEC}") from error
     return patch
 
 

@@ -20,7 +20,7 @@ from uuid import UUID
 
 from ._clock import real_class
 from ._keys import encode_key, escape
-from ._models import is_model
+from ._values.models import is_model
 
 if sys.version_info >= (3, 14):
     from annotationlib import Format

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypedDict, get_args
 
 from ._address import Address
 from ._codec import CodecName, CustomCodec
-from ._format import Compression, is_marker, stamped
+from ._values.format import Compression, is_marker, stamped
 
 if TYPE_CHECKING:
     from ._telemetry import Spans

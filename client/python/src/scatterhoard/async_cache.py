@@ -11,10 +11,10 @@ from ._codec import Codec, CodecName, CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
 from ._loading import Core
-from ._refresh import Refresh
+from ._loading.refresh import Refresh
+from ._loading.verify import chance
+from ._runtime.tasks import Tasks, run
 from ._settings import Options, Tags, Ttl, encode_tags
-from ._tasks import Tasks, run
-from ._verify import chance
 
 P = ParamSpec("P")
 R = TypeVar("R")

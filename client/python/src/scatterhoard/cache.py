@@ -11,11 +11,11 @@ from ._codec import CodecName, CustomCodec
 from ._functions import CachedFunction
 from ._keys import Key, encode_key
 from ._loading import Core
+from ._loading.refresh import Refresh
+from ._loading.verify import chance
 from ._near import Bypass
-from ._refresh import Refresh
+from ._runtime.threads import Threads, depth, run
 from ._settings import Options, Tags, Ttl, encode_tags
-from ._threads import Threads, depth, run
-from ._verify import chance
 
 P = ParamSpec("P")
 R = TypeVar("R")

@@ -24,24 +24,24 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
 from ._base import load_one
-from ._cluster import marker_of
 from ._codec import Codec
-from ._django_observers import is_writing, observe_writes
-from ._django_rows import ModelRow as ModelRow
-from ._django_writes import AsyncWrites as AsyncWrites
-from ._django_writes import Writes as Writes
+from ._connection.cluster import marker_of
+from ._connection.scripts import INCREMENT
+from ._django.lock import Lock
+from ._django.observers import is_writing, observe_writes
+from ._django.rows import ModelRow as ModelRow
+from ._django.writes import AsyncWrites as AsyncWrites
+from ._django.writes import Writes as Writes
 from ._glob import escape
 from ._interruption import interruption
 from ._keys import encode_key
 from ._loading import Core
-from ._lock import Lock
+from ._loading.verify import chance
 from ._resp import Command, Reply
 from ._runtime import Loader
-from ._scripts import INCREMENT
+from ._runtime.threads import caller, run
 from ._settings import Lifetime, Options, _flag, check_options, milliseconds
 from ._stats import Stats
-from ._threads import caller, run
-from ._verify import chance
 from .cache import Cache
 from .errors import Error, PermissionDenied, Refused, Unavailable
 

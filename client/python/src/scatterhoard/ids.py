@@ -13,21 +13,20 @@ import weakref
 from collections.abc import Iterator, Sequence
 from typing import Any, Literal, NamedTuple, Self, TypedDict, Unpack
 
-from . import _tasks
 from ._address import Address
-from ._channel import Channel
 from ._clock import monotonic
-from ._cluster import PATIENT_TIMEOUTS, log
-from ._id_lease import Config, Lease
-from ._id_sequence import SEQUENCE_MAX, TIME_SHIFT, WORKER_ID_SHIFT, WORKER_IDS_COUNT
-from ._id_sequence import AllTaken as AllTaken
-from ._id_sequence import ClockBack as ClockBack
-from ._id_sequence import IdError as IdError
-from ._id_sequence import NoNumber as NoNumber
-from ._id_sequence import NotInEpoch as NotInEpoch
-from ._runtime import process_identity, start_job
+from ._connection.channel import Channel
+from ._connection.cluster import PATIENT_TIMEOUTS, log
+from ._ids.lease import Config, Lease
+from ._ids.sequence import SEQUENCE_MAX, TIME_SHIFT, WORKER_ID_SHIFT, WORKER_IDS_COUNT
+from ._ids.sequence import AllTaken as AllTaken
+from ._ids.sequence import ClockBack as ClockBack
+from ._ids.sequence import IdError as IdError
+from ._ids.sequence import NoNumber as NoNumber
+from ._ids.sequence import NotInEpoch as NotInEpoch
+from ._runtime import process_identity, start_job, tasks
+from ._runtime.threads import Threads
 from ._settings import Route, Seconds, _seconds
-from ._threads import Threads
 from .errors import Error, Unavailable
 
 # 2024-01-01T00:00:00Z: ids last until September 2093.
@@ -248,7 +247,7 @@ class AsyncIdGenerator(_Generator):
     async def next(self) -> int:
         keeper, pauses = self._keeper(), None
         while (id := keeper.try_next()) is None:
-            await _tasks.Tasks().sleep(next(pauses := pauses or keeper.pauses()))
+            await tasks.Tasks().sleep(next(pauses := pauses or keeper.pauses()))
         return id
 
     async def aclose(self) -> None:

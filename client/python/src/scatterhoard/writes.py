@@ -7,19 +7,18 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Self, TypeAlias
 
-from . import _tasks
 from ._address import Address
 from ._interruption import raise_interruption
-from ._memory_queue import MemoryQueue
-from ._memory_queue import RecordedWrite as RecordedWrite
-from ._operations import Operation, Operations, Write, encode
-from ._queue import Loaded, Queue
-from ._queue_telemetry import Telemetry
 from ._rows import Row, convert, key_type
-from ._runtime import Runtime, process_identity
+from ._runtime import Runtime, process_identity, tasks
+from ._runtime.threads import Threads, depth, run
 from ._settings import Route, Seconds, _flag, _seconds
 from ._sql_values import Json, encode_name
-from ._threads import Threads, depth, run
+from ._writes.memory_queue import MemoryQueue
+from ._writes.memory_queue import RecordedWrite as RecordedWrite
+from ._writes.operations import Operation, Operations, Write, encode
+from ._writes.queue import Loaded, Queue
+from ._writes.telemetry import Telemetry
 
 # The columns of a row, if it exists, and the receipt of its bucket, if there is one.
 Selected: TypeAlias = tuple[Mapping[str, Any] | None, int | None]
@@ -127,7 +126,7 @@ class AsyncWrites(_Client, Operations[Row, Coroutine[Any, Any, None]]):
         await self._queue().wait_until_written(_wait_seconds(timeout))
 
     async def load(self, row: Row, select: Callable[[str], Awaitable[Selected]]) -> dict[str, Any] | None:
-        return _columns(row, await _tasks.run(self._queue().load(row, select)))
+        return _columns(row, await tasks.run(self._queue().load(row, select)))
 
     async def aclose(self) -> None:
         """Like `Writes.close`, for the running event loop."""
@@ -153,7 +152,7 @@ class AsyncWrites(_Client, Operations[Row, Coroutine[Any, Any, None]]):
         for loop in list(queues):
             if loop.is_closed():
                 queues.pop(loop, None)
-        return self._add_queue(_tasks.Tasks())
+        return self._add_queue(tasks.Tasks())
 
 
 def _wait_seconds(timeout: Seconds | None) -> float:

@@ -15,11 +15,11 @@ from typing import Any
 
 import msgspec
 
-from .._cluster import Cluster, raise_errors
 from .._codec import Codec
-from .._format import wrap
+from .._connection.cluster import Cluster, raise_errors
 from .._runtime import LoaderCall
-from .._threads import run
+from .._runtime.threads import run
+from .._values.format import wrap
 from ..cache import Cache
 from ..errors import Error, InDoubt, Refused, Unavailable
 from .drivers import Result

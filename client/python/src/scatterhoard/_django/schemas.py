@@ -1,0 +1,212 @@
+"""Compares the table that a name means on Django's connection with the one that it means for a worker.
+
+They differ if the application changes PostgreSQL's search path, as for a schema per tenant. A connection asks for each
+table once, and again after a statement that may have changed the path.
+"""
+
+import functools
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from django.db import InterfaceError, OperationalError
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.backends.signals import connection_created
+
+from .._connection.cluster import log
+from .._statements import effect_of
+from .sql import RECEIPTS, query
+
+SETS_PATH = re.compile(r"search_path|set_config|\bSET\s+(\w+\s+)?(SCHEMA|ROLE|AUTHORIZATION)\b", re.I)
+PATH_ENTRY = re.compile(r'"((?:[^"]|"")*)"|([^\s,]+)')
+NAMESAKES = """
+    SELECT nspname, pg_table_is_visible(pg_class.oid), setting, reset_val, current_user, session_user
+    FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace,
+        (SELECT max(setting) AS setting, max(reset_val) AS reset_val FROM pg_settings WHERE name = 'search_path') path
+    WHERE relname = %s AND relkind IN ('r', 'p', 'v', 'f') AND relpersistence <> 't'"""
+# The status of a connection without a transaction, in libpq.
+IDLE = 0
+# Beyond this, a connection asks again.
+TABLES_COUNT_MAX = 1000
+
+
+class Schemas(NamedTuple):
+    """The schemas in which a name finds its table."""
+
+    current: str | None
+    initial: str | None
+    """With the search path that a new connection has."""
+    is_unique: bool
+
+
+# The aliases that have a `Writes`. Their connections are watched from the start.
+watched_aliases: set[str] = set()
+# For outages: the last answer to any connection, by `_place`.
+_last_answers: dict[object, Schemas] = {}
+
+
+@dataclass(frozen=True)
+class Naming:
+    """The options of `Writes` for schemas."""
+
+    queue: str
+    schema: str | None
+    qualifies: bool
+
+    def name_for_worker(self, connection: BaseDatabaseWrapper, table: str) -> str:
+        if connection.vendor != "postgresql" or "." in table or _is_doomed(connection):
+            return table
+        expects_tenants = self.qualifies or self.schema or _sets_path_itself(connection)
+        if connection.connection is None and not expects_tenants:
+            return table
+        try:
+            current, initial, is_unique = _schemas(connection, table)
+        except (InterfaceError, OperationalError):
+            if connection.in_atomic_block:
+                raise
+            # The database is down. The write is still queued if its table is not in question.
+            has_set_path, last = _watcher(connection).has_set_path, _last_answers.get(_place(connection, table))
+            if not (expects_tenants or has_set_path):
+                return table
+            if not (last and (last.is_unique or (tenant_of(connection) and not has_set_path))):
+                raise
+            current, initial, is_unique = last
+        if current == (self.schema or initial) or (is_unique and current == initial):
+            return table
+        if current and self.qualifies:
+            return f"{current}.{table}"
+        if current and is_unique:
+            return table
+        if current and not self.schema and _is_named_after(self.queue, current):
+            _warn_of_assumed_schema(self.queue, current)
+            return table
+        raise ValueError(
+            f"with the current search path, {table} is {f'in the schema {current!r}' if current else 'not found'}, but "
+            "the worker could change the table of another schema. Give Writes qualify=True, and the worker --table "
+            f"SCHEMA.{table}; or, if the worker has --schema, give Writes the same `schema`"
+        )
+
+
+def _is_named_after(queue: str, schema: str) -> bool:
+    """A worker does not publish its schema, so this is the only sign of a queue per tenant in a program for 0.1.4."""
+    return queue != "default" and bool(re.search(rf"(?<![^\W_]){re.escape(schema)}(?![^\W_])", queue))
+
+
+@functools.lru_cache(TABLES_COUNT_MAX)
+def _warn_of_assumed_schema(queue: str, schema: str) -> None:
+    log.warning(
+        "queue %r: unless its worker has --schema for %r, it changes the tables of another schema; confirm this "
+        "with the option `schema` of Writes",
+        queue,
+        schema,
+    )
+
+
+def receipts_table(connection: BaseDatabaseWrapper) -> str:
+    """The path of a tenant may lack it, or have a copy."""
+    schema = _schemas(connection, RECEIPTS).initial if connection.vendor == "postgresql" else None
+    return f"{schema}.{RECEIPTS}" if schema else RECEIPTS
+
+
+class _Watcher:
+    """Wraps the statements of a connection, and keeps the schemas of tables while its path cannot have changed."""
+
+    def __init__(self) -> None:
+        self.tables: dict[str, Schemas] = {}
+        self.has_set_path = False
+        self._tenant: object = None
+        # The end of the transaction may undo a change.
+        self._is_provisional = True
+
+    def __call__(self, execute: Callable[..., Any], sql: Any, params: Any, many: bool, context: dict[str, Any]) -> Any:
+        self.observe(context["connection"])
+        if not (isinstance(sql, str) and self._keeps_path(sql)):
+            self.forget()
+            self.has_set_path |= bool(SETS_PATH.search(str(sql)))
+        return execute(sql, params, many, context)
+
+    def forget(self) -> None:
+        self.tables, self._is_provisional = {}, True
+
+    def observe(self, connection: BaseDatabaseWrapper) -> None:
+        if (tenant := tenant_of(connection)) != self._tenant or len(self.tables) > TABLES_COUNT_MAX:
+            self.tables, self._tenant = {}, tenant
+        if self._is_provisional and _status(connection) == IDLE:
+            self.tables, self._is_provisional = {}, False
+
+    def _keeps_path(self, sql: str) -> bool:
+        if self._tenant and sql.startswith("SET search_path = "):
+            # django-tenants repeats it for each cursor.
+            return True
+        return not effect_of(sql).may_set
+
+
+def _watcher(connection: BaseDatabaseWrapper) -> _Watcher:
+    if not (watcher := next((it for it in connection.execute_wrappers if isinstance(it, _Watcher)), None)):
+        # Not at the end: `execute_wrapper` removes the last one.
+        connection.execute_wrappers.insert(0, watcher := _Watcher())
+    return watcher
+
+
+def _on_connect(connection: BaseDatabaseWrapper, **_: object) -> None:
+    if connection.vendor == "postgresql" and connection.alias in watched_aliases:
+        (watcher := _watcher(connection)).forget()
+        watcher.has_set_path = False
+
+
+connection_created.connect(_on_connect)
+
+
+def _schemas(connection: BaseDatabaseWrapper, table: str) -> Schemas:
+    if _sets_path_itself(connection) and not tenant_of(connection):
+        return _look_up(connection, table)
+    connection.ensure_connection()
+    (watcher := _watcher(connection)).observe(connection)
+    if (schemas := watcher.tables.get(table)) is None:
+        schemas = _look_up(connection, table)
+        # Another process may create a missing table.
+        if schemas.current or schemas.initial:
+            watcher.tables[table] = schemas
+            watcher.has_set_path |= schemas.current != schemas.initial and not tenant_of(connection)
+    return schemas
+
+
+def _look_up(connection: BaseDatabaseWrapper, table: str) -> Schemas:
+    if not (rows := query(connection, NAMESAKES, [table])):
+        return Schemas(None, None, is_unique=True)
+    current = initial = next((schema for schema, is_visible, *_ in rows if is_visible), None)
+    path, initial_path, role, login = rows[0][2:]
+    initial_role = connection.settings_dict["OPTIONS"].get("assume_role") or login
+    if (path, role) != (initial_path, initial_role):
+        entries = (plain.lower() or exact.replace('""', '"') for exact, plain in PATH_ENTRY.findall(initial_path))
+        searched = (initial_role if it == "$user" else it for it in entries)
+        initial = next((it for it in searched if any(it == row[0] for row in rows)), None)
+    if len(_last_answers) > TABLES_COUNT_MAX:
+        _last_answers.clear()
+    schemas = _last_answers[_place(connection, table)] = Schemas(current, initial, is_unique=len(rows) == 1)
+    return schemas
+
+
+def _place(connection: BaseDatabaseWrapper, table: str) -> object:
+    return connection.alias, connection.settings_dict["NAME"], tenant_of(connection), table
+
+
+def _sets_path_itself(connection: BaseDatabaseWrapper) -> bool:
+    """Backends for tenants do so when a cursor is opened, so no statement has shown it yet."""
+    return any("_cursor" in vars(it) for it in type(connection).__mro__ if it is not BaseDatabaseWrapper)
+
+
+def tenant_of(connection: BaseDatabaseWrapper) -> object:
+    """The attributes of django-tenants."""
+    schema = getattr(connection, "schema_name", None)
+    return schema and (schema, getattr(connection, "include_public_schema", True))
+
+
+def _status(connection: BaseDatabaseWrapper) -> int:
+    return IDLE if connection.connection is None else int(connection.connection.info.transaction_status)
+
+
+def _is_doomed(connection: BaseDatabaseWrapper) -> bool:
+    """The transaction takes no more queries, and its writes are never sent."""
+    return connection.in_atomic_block and connection.needs_rollback

@@ -1,0 +1,141 @@
+"""Periodic refresh: reloads registered keys while they are read, before a caller has to wait for them.
+
+The period is the soft deadline of the value. Each process checks its keys at that deadline, and the cluster grants the
+lease to one. So the source gets one request per period, from any number of processes in any language.
+
+Callers only append to a queue, and one job owns the schedule. So there is no lock that a signal could leave locked.
+"""
+
+import heapq
+import threading
+from collections import deque
+from collections.abc import Awaitable, Callable
+from contextvars import Context
+from dataclasses import dataclass, field
+
+from .._clock import monotonic
+from .._connection.cluster import log
+from .._resp import Reply
+from .._runtime import Runtime, start_job
+from .._settings import Seconds, Settings, _seconds
+from .process import Process
+
+IDLE_EXTRA_SECONDS = 1.0
+# While another caller loads the value.
+CHECKS_PER_PERIOD = 4
+PAUSE_SECONDS_MIN = 0.001
+# The first check finds the deadline of the value. It leaves the first load to the caller.
+FIRST_PAUSE_SECONDS_MAX = 1.0
+# Further keys are only reloaded by their reads.
+REGISTRATIONS_MAX = 1 << 16
+
+
+class Refresh:
+    """The period of `get_or_load_refreshed`, at least 1 ms. A process stops refreshing a key that it has not read for
+    the time `idle`, by default one period and a second. Times are seconds, or `timedelta`."""
+
+    def __init__(self, every: Seconds, idle: Seconds | None = None) -> None:
+        self.every = max(_seconds("every", every), PAUSE_SECONDS_MIN)
+        self.idle = self.every + IDLE_EXTRA_SECONDS if idle is None else _seconds("idle", idle)
+
+    def __repr__(self) -> str:
+        return f"Refresh(every={self.every}, idle={self.idle})"
+
+
+@dataclass(slots=True, eq=False)
+class Registration:
+    name: bytes
+    refresh: Refresh
+    check: Callable[[], Awaitable[float]]
+    """Reloads the key if it is due. Returns the time until the next check."""
+    context: Context
+    read_at: float = field(default_factory=monotonic)
+    due_at: float = 0.0
+
+    def __lt__(self, other: "Registration") -> bool:
+        return self.due_at < other.due_at
+
+
+def pause_after(reply: Reply, period: float) -> float:
+    """Returns the time until the next check, after a lookup that has granted no lease."""
+    match reply:
+        case [b"value", _, *times_ms] | [b"negative", *times_ms]:
+            return min([period, *(it / 1000 for it in times_ms if it >= 0)])
+        case list():
+            return period / CHECKS_PER_PERIOD
+    return period
+
+
+class Refresher:
+    def __init__(self, settings: Settings, runtime: Runtime, process: Process) -> None:
+        self.registered: dict[bytes, Registration] = {}
+        self._settings = settings
+        self._runtime = runtime
+        self._process = process
+        self._arrivals = deque[Registration]()
+        self._schedule: list[Registration] = []
+        self._checking: set[Registration] = set()
+        self._changed = runtime.signal()
+        self._running = threading.Lock()
+
+    def add(self, registration: Registration) -> None:
+        if len(self.registered) >= REGISTRATIONS_MAX:
+            message = f"{REGISTRATIONS_MAX} keys are refreshed periodically; further ones are reloaded only by reads"
+            self._process.warn_once("registrations", message)
+            return
+        self.registered.setdefault(registration.name, registration)
+        self._plan(registration, min(registration.refresh.every / CHECKS_PER_PERIOD, FIRST_PAUSE_SECONDS_MAX))
+        start_job(self._runtime, self._running, self._run, lambda: bool(self.registered))
+
+    def close(self) -> None:
+        self.registered.clear()
+        self._changed.set()
+
+    def _plan(self, registration: Registration, pause: float) -> None:
+        registration.due_at = monotonic() + max(pause, PAUSE_SECONDS_MIN)
+        self._arrivals.append(registration)
+        self._changed.set()
+
+    async def _run(self) -> None:
+        while True:
+            changed = self._changed = self._runtime.signal()
+            while self._arrivals:
+                heapq.heappush(self._schedule, self._arrivals.popleft())
+            pause = self._start_due_checks()
+            if len(self._schedule) > 2 * len(self.registered):
+                self._schedule = sorted(filter(self._is_current, self._schedule))
+            if not self.registered:
+                return
+            await changed.wait(pause)
+
+    def _start_due_checks(self) -> float:
+        """Returns the time until the next one."""
+        while self._schedule and len(self._checking) < self._settings.refreshes_max:
+            if (pause := self._schedule[0].due_at - monotonic()) > 0:
+                return min(pause, self._settings.lease)
+            if not self._is_current(due := heapq.heappop(self._schedule)):
+                continue
+            if monotonic() >= due.read_at + due.refresh.idle:
+                self.registered.pop(due.name, None)
+                continue
+            self._checking.add(due)
+            if not due.context.run(self._runtime.spawn_load, self._check(due)):
+                self._checking.discard(due)
+                self._plan(due, due.refresh.every)
+        return self._settings.lease
+
+    def _is_current(self, registration: Registration) -> bool:
+        return self.registered.get(registration.name) is registration
+
+    async def _check(self, registration: Registration) -> None:
+        pause = registration.refresh.every
+        try:
+            if self._settings.spans:
+                # The trace of the first caller would never end.
+                self._settings.spans.leave_trace()
+            pause = await registration.check()
+        except Exception:
+            log.warning("cache %s: a refresh failed; the next period repeats it", self._settings.name, exc_info=True)
+        finally:
+            self._checking.discard(registration)
+            self._plan(registration, pause)
