@@ -24,8 +24,8 @@ impl ClusterVersion {
     /// The version of release 0.1.0. Every release supports it.
     pub const FIRST: Self = Self(1);
 
-    /// The highest version of this release. Versions 1 to 5 are released and final, so a new [`Feature`] belongs to this one.
-    pub const LATEST: Self = Self(6);
+    /// The highest version of this release. Versions 1 to 6 are released and final, so a new [`Feature`] belongs to this one.
+    pub const LATEST: Self = Self(7);
 
     /// The version with this number.
     #[must_use]
