@@ -10,7 +10,6 @@ mod bind;
 mod clock;
 mod config;
 mod control;
-mod deprecated;
 mod invalidation;
 mod node;
 mod origin;
@@ -29,9 +28,6 @@ mod tls;
 mod users;
 
 pub use clock::{SystemClock, WallClock};
-// Its name in earlier releases.
-#[doc(hidden)]
-pub use config::NodeConfig as Config;
 pub use config::{
     AnyKeyOrder, AnyKeyReads, ClientListener, NodeConfig, NodeOptions, PreferredEndpoint,
     Requirement, Roles, TlsClientUser,

@@ -408,8 +408,6 @@ impl Node {
         self.core.control.admission.leave_requested.cancelled().await;
     }
 
-    crate::deprecated::node_methods!();
-
     /// Transfers the replicas of this node to others, within `timeout`, and closes them. Reports to the
     /// members that this node has ended, so that they do not wait for replicas that could not be transferred.
     pub fn leave(&self, timeout: Duration) -> BoxFuture<'_, ()> {

@@ -22,7 +22,6 @@ const LAYERS: [&str; 22] = [
     "tls",
     "users",
     "bind",
-    "deprecated",
     "start_error",
     "stats",
     "config",

@@ -53,7 +53,6 @@ use crate::control::map::controller_client;
 use crate::control::messages::InspectRequest;
 use crate::control::observation::health;
 use crate::control::recovery;
-use crate::deprecated;
 use crate::tls;
 
 /// Maximum number of connections. Scrapers and load balancers need a handful. Above it, the oldest connection
@@ -128,9 +127,7 @@ async fn handle_connection(
         let (core, commands, caller) =
             (Arc::clone(&core), Arc::clone(&commands), Arc::clone(&caller));
         let limits = limits.clone();
-        deprecated::with_old_routes(request, async move |request| {
-            respond(&core, &*commands, &caller, &limits, request).await
-        })
+        async move { Ok::<_, Infallible>(respond(&core, &*commands, &caller, &limits, request).await) }
     });
     let served = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
@@ -206,8 +203,7 @@ async fn handle_request(
         Operation::Health => text_response(StatusCode::OK, "ok\n".to_owned()),
         Operation::Ready => ready::respond(core, query).await,
         Operation::Metrics => {
-            let text = deprecated::with_old_metrics(metrics::text(core));
-            typed_response(StatusCode::OK, "text/plain; version=0.0.4", text)
+            typed_response(StatusCode::OK, "text/plain; version=0.0.4", metrics::text(core))
         }
         Operation::Status => status_response(core, query).await,
         Operation::Statistics => inspect(InspectRequest::Statistics).await,
@@ -265,7 +261,7 @@ async fn status_response(core: &Arc<AdminContext>, query: &str) -> Response<Body
     } else {
         inspect::plain_status(core).await
     };
-    json_response(&deprecated::with_old_fields(&status))
+    json_response(&status)
 }
 
 async fn estimate_response(core: &Arc<AdminContext>) -> Response<Body> {

@@ -10,7 +10,7 @@ use scatterhoard_api::{
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-/// `/api/status` with the fields of release 5078941, without the deprecated ones.
+/// `/api/status` with the fields of release 5078941.
 const OLD_STATUS: &str = include_str!("5078941/status.json");
 
 #[test]

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use scatterhoard_node::{ClientListener, Config, Environment, Node, Requirement};
+use scatterhoard_node::{ClientListener, Environment, Node, NodeConfig, Requirement};
 use scatterhoard_tests::process::certificates::Authority;
 use scatterhoard_tests::process::{Cluster, PortBlock, Ports, runtime, tool, wait_until};
 
@@ -19,20 +19,20 @@ fn over_socket(path: &str, args: &str) -> String {
     tool::run("redis-cli", ["-s", path].into_iter().chain(args.split(' '))).stdout.trim().to_owned()
 }
 
-fn config_at(ports: Ports) -> Config {
-    Config {
+fn config_at(ports: Ports) -> NodeConfig {
+    NodeConfig {
         listen: ports.listen(),
         any_key: ports.any_key(),
         http: ports.http(),
         peer: ports.peer(),
         contact_timeout: Duration::ZERO,
-        ..Config::default()
+        ..NodeConfig::default()
     }
 }
 
 /// Runs a node in this process during the checks.
 #[expect(clippy::disallowed_methods, reason = "the clients of tests block")]
-fn with_node(config: Config, checks: impl FnOnce() + Send + 'static) {
+fn with_node(config: NodeConfig, checks: impl FnOnce() + Send + 'static) {
     runtime().block_on(async {
         let node = Node::start(config, Environment::system()).await.expect("it starts");
         tokio::task::spawn_blocking(checks).await.expect("the checks pass");
@@ -95,7 +95,7 @@ fn each_listener_has_its_own_kind_and_rule_for_tls() {
     let mut optional =
         ClientListener::new(SocketAddr::new("::1".parse().unwrap(), plain.addr.port()));
     optional.is_optional = true;
-    let config = Config {
+    let config = NodeConfig {
         listeners: vec![plain, encrypted, cluster, optional],
         tls_cert: Some(identity.cert.into()),
         tls_key: Some(identity.key.into()),
@@ -116,8 +116,11 @@ fn each_listener_has_its_own_kind_and_rule_for_tls() {
 fn a_node_with_only_a_unix_socket_opens_no_port_for_clients() {
     let (dir, block) = (tempfile::tempdir().unwrap(), PortBlock::reserve());
     let (path, ports) = (format!("{}/s", dir.path().display()), block.ports(0));
-    let config =
-        Config { unixsocket: Some(path.clone().into()), unixsocket_only: true, ..config_at(ports) };
+    let config = NodeConfig {
+        unixsocket: Some(path.clone().into()),
+        unixsocket_only: true,
+        ..config_at(ports)
+    };
     with_node(config, move || {
         assert_eq!(over_socket(&path, "CONFIG GET port"), "port\n0");
         for addr in [ports.listen(), ports.any_key(), ports.http()] {

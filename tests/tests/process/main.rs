@@ -12,7 +12,6 @@ mod client_library;
 mod clients;
 mod compression_gain;
 mod defrag;
-mod deprecated;
 mod differential;
 mod encrypted_peers;
 mod export;

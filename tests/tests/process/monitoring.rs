@@ -72,7 +72,6 @@ fn the_documented_metrics_are_those_of_a_running_cluster() {
     let pages = [page(0), page(1)];
     let mut exported = BTreeMap::new();
     pages.iter().for_each(|page| add_exported(page, &mut exported));
-    exported.retain(|name, _| !pages[0].contains(&format!("# HELP {name} Deprecated")));
     // It has no series before a thousand reads; a simulated test checks them.
     exported.entry("hoard_estimated_hit_ratio").or_default().labels.insert("memory");
     let documented = documented_metrics();
