@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 
 /// From the highest layer to the lowest. A module may use those after it.
-const LAYERS: [&str; 22] = [
+const LAYERS: [&str; 21] = [
     "node",
     "server",
     "admin",
