@@ -55,6 +55,20 @@ fn a_variable_wins_over_the_file_and_a_flag_over_the_variable() {
 }
 
 #[test]
+fn a_path_in_the_file_is_relative_to_it_even_if_the_working_directory_has_that_name() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("etc")).unwrap();
+    fs::write(dir.path().join("etc/hoard.toml"), "admin-token-file = 'token'\n").unwrap();
+    fs::write(dir.path().join("etc/token"), "intended").unwrap();
+    fs::write(dir.path().join("token"), "stray").unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hoard"));
+    command.env_clear().current_dir(dir.path()).args(["check-config", "etc/hoard.toml"]);
+    let output = command.output().unwrap();
+    let out = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success() && out.contains("--admin-token-file etc/token\n"), "{out}");
+}
+
+#[test]
 fn an_empty_variable_is_unset_and_an_invalid_one_is_named() {
     // Protected mode passes only with the password. Then the node fails at its peer port, which is in use.
     let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("password.toml");

@@ -128,12 +128,7 @@ impl Layer {
     pub(crate) fn resolve_paths(&mut self, directory: &Path) {
         let paths = FLAGS.iter().filter(|it| matches!(it.target, Target::Path(_)));
         for name in paths.map(|it| it.spec.name) {
-            // A path that exists from the working directory keeps the meaning that it has in release 0.1.0.
-            // That has no data folder and no socket, which must not depend on the working directory.
-            let is_relative = |it: &&mut OsString| {
-                matches!(name, "data-dir" | "unixsocket") || !Path::new(it).exists()
-            };
-            for path in self.0.get_mut(name).into_iter().flatten().filter(is_relative) {
+            for path in self.0.get_mut(name).into_iter().flatten() {
                 *path = directory.join(&*path).into();
             }
         }
