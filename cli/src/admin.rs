@@ -16,7 +16,7 @@ pub(crate) mod top;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context as _, ensure};
 use scatterhoard_api::Status;
 use tokio::time::Instant;
 
@@ -39,6 +39,33 @@ const RECOVERY_WAIT: Duration = Duration::from_secs(15);
 
 /// Interval between two checks if a cluster is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The oldest release whose responses the commands understand.
+const RELEASE_MIN: [u32; 3] = [0, 1, 5];
+
+/// The error for a response without a field that all releases since [`RELEASE_MIN`] send.
+const MISSING_FIELD: &str = "unsupported response format: a field is missing";
+
+/// The client of a node whose release is at least [`RELEASE_MIN`]. A node that is no member yet names no release.
+fn connect(args: &AdminArgs) -> anyhow::Result<HttpClient> {
+    let client = HttpClient::new(args)?;
+    let response = get(&client, "/api/status?local")?;
+    if response.status != 200 {
+        return response_error(&client, &response);
+    }
+    let status: serde_json::Value =
+        decode(&response.text, terminal::make_plain).with_context(|| client.to_string())?;
+    if let Some(release) = status["version"].as_str() {
+        let numbers = release.split(['.', '-', '+']).map_while(|it| it.parse::<u32>().ok());
+        let oldest = RELEASE_MIN.map(|it| it.to_string()).join(".");
+        ensure!(
+            numbers.ge(RELEASE_MIN),
+            "the node at {client} runs release {release}, and this command needs {oldest} or later: \
+             upgrade the cluster to {oldest} first, with the `hoard` of that release"
+        );
+    }
+    Ok(client)
+}
 
 /// As [`get`], for a response that takes long in a large cluster.
 pub(crate) fn get_computed(client: &HttpClient, path: &str) -> anyhow::Result<HttpResponse> {
@@ -118,7 +145,7 @@ pub(crate) fn leave(args: &LeaveArgs) -> anyhow::Result<ExitCode> {
 
 /// `hoard recover`.
 pub(crate) fn recover(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
-    let client = &HttpClient::new(&args.admin)?;
+    let client = &connect(&args.admin)?;
     let ended = args.ended.iter().map(|node| {
         let query =
             form_urlencoded::Serializer::new(String::new()).append_pair("node", node).finish();
@@ -190,17 +217,13 @@ pub(crate) fn create_cluster(args: &AdminArgs) -> anyhow::Result<ExitCode> {
 
 /// `hoard upgrade`.
 pub(crate) fn upgrade(args: &AdminArgs) -> anyhow::Result<ExitCode> {
-    let client = &HttpClient::new(args)?;
+    let client = &connect(args)?;
     let response = post(client, "/api/upgrade")?;
     match response.status {
         200 => {
             print_text(&response.text);
             Ok(ExitCode::SUCCESS)
         }
-        404 => bail!(
-            "the node at {client} runs an earlier release. If that has the command `hoard bootstrap`, install \
-             the new one node by node; otherwise copy its keys to a new cluster with `hoard import`"
-        ),
         _ => response_error(client, &response),
     }
 }

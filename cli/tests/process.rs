@@ -182,6 +182,41 @@ fn a_port_without_http_is_recognized() {
 }
 
 #[test]
+fn a_node_before_0_1_5_gets_an_error_and_no_change() {
+    for (release, line) in [
+        ("0.1.4", "status"),
+        ("0.1.0", "top --once"),
+        ("0.1.4", "partitions 4"),
+        ("0.1.4", "rebalance"),
+        ("0.1.1", "replicas 2"),
+        ("0.1.2", "shard 1"),
+        ("0.1.2", "compression"),
+        ("0.1.4", "persistence always"),
+        ("0.1.4", "recover"),
+        ("0.1.4", "upgrade"),
+    ] {
+        let site = TcpListener::bind("127.0.0.1:0").unwrap();
+        let command = Command::new(env!("CARGO_BIN_EXE_hoard"))
+            .args(line.split(' '))
+            .args(["--http", &site.local_addr().unwrap().to_string()])
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let (mut asked, _) = site.accept().unwrap();
+        drop(site);
+        let head = BufReader::new(&asked).lines().map(Result::unwrap);
+        let head = Vec::from_iter(head.take_while(|it| !it.is_empty()));
+        assert!(head[0].starts_with("GET "), "{line}: {head:?}");
+        let body = format!(r#"{{"version": "{release}"}}"#);
+        write!(asked, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+        let output = command.wait_with_output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        let expected = format!("runs release {release}, and this command needs 0.1.5 or later");
+        assert!(output.status.code() == Some(1) && error.contains(&expected), "{line}: {error}");
+    }
+}
+
+#[test]
 fn a_node_is_drained_by_its_name_whatever_that_is() {
     let site = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = site.local_addr().unwrap().to_string();

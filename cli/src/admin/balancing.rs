@@ -4,11 +4,11 @@ mod preview;
 
 use std::process::ExitCode;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use scatterhoard_api::{ClusterStatus, Level, Partitioning, Preview, Reshape, StepKind};
 use scatterhoard_node::PartitionCount;
 
-use crate::admin::follow::{Progress, earlier_release, follow};
+use crate::admin::follow::{Progress, follow};
 use crate::admin::{self, moves};
 use crate::args::{PartitionsArgs, RebalanceArgs};
 use crate::output::{progress, terminal};
@@ -17,17 +17,16 @@ use crate::remote::http_client::HttpClient;
 
 /// `hoard partitions`.
 pub(crate) fn partitions(args: &PartitionsArgs) -> anyhow::Result<ExitCode> {
-    let client = &HttpClient::new(&args.admin)?;
+    let client = &admin::connect(&args.admin)?;
     let Some(count) = args.count else {
         let status = progress::load_status(client)?.1;
-        let partitioning = status.partitioning.with_context(|| earlier_release(client))?;
+        let partitioning = status.partitioning.context(admin::MISSING_FIELD)?;
         print_text(&(describe(&partitioning) + &ids_warning(&partitioning).unwrap_or_default()));
         return Ok(ExitCode::SUCCESS);
     };
     let response = admin::post(client, &format!("/api/partitions?count={count}"))?;
     match response.status {
         200..300 => print_text(&response.text),
-        404 => bail!(earlier_release(client)),
         _ => return admin::response_error(client, &response),
     }
     if args.no_wait {
@@ -39,7 +38,7 @@ pub(crate) fn partitions(args: &PartitionsArgs) -> anyhow::Result<ExitCode> {
 
 /// `hoard rebalance`.
 pub(crate) fn rebalance(args: &RebalanceArgs) -> anyhow::Result<ExitCode> {
-    let client = &HttpClient::new(&args.admin)?;
+    let client = &admin::connect(&args.admin)?;
     let planned = load_preview(client, args.partitions)?;
     if args.dry_run {
         print_text(&preview::render(&planned));
@@ -69,7 +68,7 @@ pub(crate) fn describe(partitioning: &Partitioning) -> String {
 }
 
 /// A line that warns of few remaining ids.
-pub(crate) fn ids_warning(partitioning: &Partitioning) -> Option<String> {
+fn ids_warning(partitioning: &Partitioning) -> Option<String> {
     partitioning.ids_warning().map(|text| text + "\n")
 }
 
@@ -78,7 +77,6 @@ fn load_preview(client: &HttpClient, assumed: Option<PartitionCount>) -> anyhow:
     let response = admin::get_computed(client, &format!("/api/rebalance{query}"))?;
     match response.status {
         200 => admin::decode(&response.text, terminal::make_plain),
-        404 => bail!(earlier_release(client)),
         _ => admin::response_error(client, &response),
     }
 }
@@ -94,7 +92,7 @@ enum Goal {
 
 fn query(client: &HttpClient, goal: Goal) -> anyhow::Result<Progress> {
     let status = progress::load_status(client)?.1;
-    let partitioning = status.partitioning.as_ref().with_context(|| earlier_release(client))?;
+    let partitioning = status.partitioning.as_ref().context(admin::MISSING_FIELD)?;
     let pending =
         |work: &str| Progress::Pending(format!("{work} (partitions: {})", partitioning.count));
     if let Goal::Partitions(count) = goal {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use anyhow::bail;
 use scatterhoard_api::{
     CompressionEstimate, CompressionStatus, MemberReport, Statistics, compression_ratio,
 };
@@ -27,12 +26,9 @@ const MEASURED_COUNT_MIN: usize = 100;
 const WORTHWHILE_PERCENT: f64 = 10.0;
 
 pub(crate) fn run(args: &CompressionArgs) -> anyhow::Result<ExitCode> {
-    let client = &HttpClient::new(&args.admin)?;
+    let client = &admin::connect(&args.admin)?;
     if args.estimate {
         let response = client.get_private("/api/compression-estimate", COMPUTATION_TIMEOUT)?;
-        if response.status == 404 {
-            bail!("{client} has no compression: it needs release 0.1.3 or later");
-        }
         print_text(&render_estimate(&read(client, &response)?));
     } else {
         print_text(&render_members(&load_members(client)?));
@@ -73,20 +69,15 @@ fn read<T: DeserializeOwned>(client: &HttpClient, response: &HttpResponse) -> an
 }
 
 fn render_members(members: &[MemberReport<Statistics>]) -> String {
-    let unknown = |note| ["-", "-", "-", "-", "-", "-", note].map(str::to_owned);
     let rows = members.iter().map(|member| {
-        let cells = match member.report().map(|it| &it.compression) {
-            Some(Some(status)) => member_cells(status),
-            Some(None) => unknown("its release has no compression"),
-            None => unknown("does not respond"),
+        let cells = match member.report().and_then(|it| it.compression.as_ref()) {
+            Some(status) => member_cells(status),
+            None => ["-", "-", "-", "-", "-", "-", "does not respond"].map(str::to_owned),
         };
         std::iter::once(member.member.clone()).chain(cells).collect()
     });
     let titles = ["MEMBER", "MODE", "PLAIN", "MEMORY", "SAVED", "RATIO", "DICTIONARIES", "NOTE"];
     let table = format_table(&titles, rows);
-    if members.iter().filter_map(MemberReport::report).all(|it| it.compression.is_none()) {
-        return format!("{table}\nCompression needs release 0.1.3 or later.\n");
-    }
     format!(
         "{table}\n`hoard compression --estimate` tells what each mode would save.\n{HOW_TO_CHANGE}"
     )

@@ -8,7 +8,6 @@ use tokio::time::Instant;
 
 use crate::output::{progress, terminal};
 use crate::print_text;
-use crate::remote::http_client::HttpClient;
 use crate::units::HumanDuration;
 
 /// Minimum interval between two queries.
@@ -73,11 +72,4 @@ pub(super) fn follow(
         }
         Progress::Abandoned(reason) => bail!(reason),
     }
-}
-
-/// The error for a node that lacks an operation or a field.
-pub(super) fn earlier_release(client: &HttpClient) -> String {
-    format!(
-        "the node at {client} runs an earlier release: install this one on all nodes, then run `hoard upgrade`"
-    )
 }

@@ -14,7 +14,7 @@ pub(crate) const TITLES: [&str; 7] = ["MOVING", "FROM", "TO", "SENT", "SIZE", "R
 struct Move<'a> {
     partition: &'a Partition,
     to: &'a str,
-    /// `None` before and after the snapshot, and from a leader of release 5078941.
+    /// `None` before and after the snapshot.
     transfer: Option<&'a Transfer>,
 }
 

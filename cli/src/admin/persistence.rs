@@ -23,11 +23,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// Interval between two lines about the progress, without a terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
-const EARLIER_RELEASE: &str =
-    "the node runs an earlier release: install this one on all nodes, then run `hoard upgrade`";
-
 pub(crate) fn run(args: &PersistenceArgs) -> anyhow::Result<ExitCode> {
-    let client = &HttpClient::new(&args.admin)?;
+    let client = &admin::connect(&args.admin)?;
     let Some(mode) = args.mode else {
         let (status, folders) = load(client)?;
         print_text(&[describe(&status), table(&folders), problems(&folders)].concat());
@@ -41,7 +38,6 @@ pub(crate) fn run(args: &PersistenceArgs) -> anyhow::Result<ExitCode> {
     let response = admin::post(client, &format!("/api/persistence?mode={mode}"))?;
     match response.status {
         200..300 => follow(client, mode, args.wait.map_or(Duration::MAX, |it| it.0)),
-        404 => bail!(EARLIER_RELEASE),
         _ => admin::response_error(client, &response),
     }
 }
@@ -53,7 +49,7 @@ fn load(client: &HttpClient) -> anyhow::Result<(PersistenceStatus, Vec<DataFolde
     }
     let status: Status = admin::decode(&response.text, terminal::make_plain)?;
     let details = status.details.ok_or_else(|| admin::not_member(&status.not_ready))?;
-    Ok((details.persistence.context(EARLIER_RELEASE)?, status.data_folders))
+    Ok((details.persistence.context(admin::MISSING_FIELD)?, status.data_folders))
 }
 
 /// Waits until the promise of the mode holds.
@@ -120,7 +116,7 @@ pub(crate) fn table(folders: &[DataFolder]) -> String {
 }
 
 /// The loads, the faults and their effect, as lines.
-pub(crate) fn problems(folders: &[DataFolder]) -> String {
+fn problems(folders: &[DataFolder]) -> String {
     let lines = folders.iter().flat_map(|folder| {
         folder
             .loading

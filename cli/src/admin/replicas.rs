@@ -5,19 +5,18 @@ use std::process::ExitCode;
 use anyhow::{Context as _, bail};
 use scatterhoard_api::{ClusterStatus, MemberState, Replication};
 
-use crate::admin::follow::{self, Progress, earlier_release};
+use crate::admin::follow::{self, Progress};
 use crate::admin::{self, moves};
 use crate::args::ReplicasArgs;
 use crate::output::progress;
 use crate::print_text;
-use crate::remote::http_client::HttpClient;
 
 pub(crate) fn run(args: &ReplicasArgs) -> anyhow::Result<ExitCode> {
-    let client = &HttpClient::new(&args.admin)?;
+    let client = &admin::connect(&args.admin)?;
     let [count, min] = [args.count, args.min].map(|it| it.map(|it| it.into_number::<u8>()));
     if count.or(min).is_none() {
         let replication = progress::load_status(client)?.1.replication;
-        print_text(&describe(&replication.with_context(|| earlier_release(client))?));
+        print_text(&describe(&replication.context(admin::MISSING_FIELD)?));
         return Ok(ExitCode::SUCCESS);
     }
     if let Some((min, count)) = min.zip(count).filter(|(min, count)| min > count) {
@@ -33,7 +32,6 @@ pub(crate) fn run(args: &ReplicasArgs) -> anyhow::Result<ExitCode> {
     let response = admin::post_computed(client, &path)?;
     match response.status {
         200..300 => print_text(&response.text),
-        404 => bail!(earlier_release(client)),
         _ => return admin::response_error(client, &response),
     }
     if args.no_wait {
@@ -42,7 +40,7 @@ pub(crate) fn run(args: &ReplicasArgs) -> anyhow::Result<ExitCode> {
     }
     follow::follow(args.wait, || {
         let status = progress::load_status(client)?.1;
-        let replication = status.replication.as_ref().with_context(|| earlier_release(client))?;
+        let replication = status.replication.as_ref().context(admin::MISSING_FIELD)?;
         Ok(assess(&status, replication, count.unwrap_or(replication.replicas), min))
     })
 }

@@ -2,22 +2,19 @@
 
 use std::process::ExitCode;
 
-use anyhow::bail;
 use scatterhoard_api::DatabaseSettings;
 
 use crate::admin;
-use crate::admin::follow::earlier_release;
 use crate::args::ShardArgs;
 use crate::print_text;
-use crate::remote::http_client::{HttpClient, HttpResponse};
+use crate::remote::http_client::HttpResponse;
 
 const PATH: &str = "/api/database-settings";
 
 pub(crate) fn run(args: &ShardArgs) -> anyhow::Result<ExitCode> {
-    let client = &HttpClient::new(&args.admin)?;
+    let client = &admin::connect(&args.admin)?;
     let text_of = |response: HttpResponse| match response.status {
         200..300 => Ok(response.text),
-        404 => bail!(earlier_release(client)),
         _ => admin::response_error(client, &response),
     };
     if let Some(database) = args.database {

@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use scatterhoard_api::{
-    ClusterStatus, DataFolder, DatabaseUsage, FailedReplica, HitRatioEstimate, LaggingFollower,
-    Level, LostGroup, Member, MemberState, Partition, Problem, Queues, Status,
+    ClusterStatus, DataFolder, DatabaseUsage, HitRatioEstimate, Level, Member, MemberState,
+    Partition, Problem, Queues, Status,
 };
 
 use crate::admin;
@@ -17,12 +17,11 @@ use crate::output::format::{compare_names, format_table};
 use crate::output::numbers::{format_bytes, format_share};
 use crate::output::terminal;
 use crate::print_text;
-use crate::remote::http_client::HttpClient;
 use crate::remote::queries::get_json;
 
 /// Prints the cluster status and its problems. Exits with 0 if the node answered, even if there are problems.
 pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
-    let client = &HttpClient::new(&args.admin)?;
+    let client = &admin::connect(&args.admin)?;
     let response = admin::get(client, "/api/status")?;
     if response.status != 200 {
         return admin::response_error(client, &response);
@@ -63,11 +62,11 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn parse(response: &str) -> anyhow::Result<Overview> {
-    let Status { cluster, name, not_ready, problems, details, data_folders, .. } =
+    let Status { cluster, name, problems, details, data_folders, .. } =
         admin::decode(response, terminal::make_plain)?;
     let Some((id, mut cluster)) = cluster.zip(details) else {
-        let texts = problems.map(|all| all.into_iter().map(|it| it.text).collect());
-        return Err(admin::not_member(&texts.unwrap_or(not_ready)));
+        let texts = problems.into_iter().flatten().map(|it| it.text);
+        return Err(admin::not_member(&Vec::from_iter(texts)));
     };
     cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
     let hit_ratios = cluster.hit_ratio_estimate.take().into_iter().collect();
@@ -75,7 +74,7 @@ fn parse(response: &str) -> anyhow::Result<Overview> {
         id,
         name,
         cluster,
-        problems,
+        problems: problems.context(admin::MISSING_FIELD)?,
         data_folders,
         compression: None,
         hit_ratios,
@@ -109,8 +108,7 @@ struct Overview {
     /// Name of the node.
     name: String,
     cluster: ClusterStatus,
-    /// `None` from an earlier release.
-    problems: Option<Vec<Problem>>,
+    problems: Vec<Problem>,
     data_folders: Vec<DataFolder>,
     /// The line about it, if a member uses it.
     compression: Option<String>,
@@ -121,28 +119,18 @@ struct Overview {
 
 impl Overview {
     /// Queries the other leaders for their partitions and hit ratios: a replica on the first node may be missing or
-    /// incomplete. Also queries the controller leader if a partition has no leader.
+    /// incomplete.
     fn query_leaders(&mut self, query: impl Fn(&str) -> Option<Self>) {
         let needs_leader = |partition: &&Partition| {
             partition.keys.is_none() || partition.leader.as_ref() != Some(&self.name)
         };
         let incomplete = self.cluster.partitions.iter().filter(needs_leader);
-        let mut leaders: BTreeSet<_> = incomplete.filter_map(|it| it.leader.as_deref()).collect();
-        if self.cluster.lost_groups.is_empty()
-            && self.cluster.partitions.iter().any(|it| it.leader.is_none())
-        {
-            leaders.extend(
-                self.cluster.controller.leader.as_deref().filter(|&leader| leader != self.name),
-            );
-        }
+        let leaders: BTreeSet<_> = incomplete.filter_map(|it| it.leader.as_deref()).collect();
         let alive = self.cluster.members.iter().filter(|member| member.alive);
         let queried = alive.filter(|member| leaders.contains(member.name.as_str()));
         for response in queried.filter_map(|member| query(&member.http)).collect::<Vec<_>>() {
             if response.name != self.name {
                 self.hit_ratios.extend(response.hit_ratios);
-            }
-            if self.cluster.lost_groups.is_empty() {
-                self.cluster.lost_groups = response.cluster.lost_groups;
             }
             for reported in
                 response.cluster.partitions.into_iter().filter(|reported| reported.keys.is_some())
@@ -151,7 +139,6 @@ impl Overview {
                 let Some(partition) = self.cluster.partitions.iter_mut().find(same) else {
                     continue;
                 };
-                partition.pending_full |= reported.pending_full;
                 if reported.transfers.is_some() {
                     partition.transfers.clone_from(&reported.transfers);
                 }
@@ -230,36 +217,27 @@ impl Overview {
         })
     }
 
-    /// The table of the members. It has slots if the node reports them, and weights if any is not 1.
+    /// The table of the members. It has weights if any is not 1.
     fn render_members(&self) -> String {
         let members = &self.cluster.members;
         let mut titles =
             vec!["MEMBER", "STATE", "ZONE", "LISTENS ON", "LEADS", "REPLICAS", "NODE", "RELEASE"];
-        if members.iter().any(|member| member.led_slots.is_some()) {
-            titles.extend(["SLOTS LED", "SLOTS STORED"]);
-            let is_weighted = |member: &Member| member.weight.is_some_and(|weight| weight != 1.0);
-            titles.extend(members.iter().any(is_weighted).then_some("WEIGHT"));
-        }
+        titles.extend(["SLOTS LED", "SLOTS STORED"]);
+        let is_weighted = |member: &Member| member.weight.is_some_and(|weight| weight != 1.0);
+        titles.extend(members.iter().any(is_weighted).then_some("WEIGHT"));
+        let count = titles.len();
         // The last column, so that the others keep their places for scripts.
-        let (count, has_mode) = (titles.len(), self.cluster.standalone.is_some());
-        titles.extend(has_mode.then_some("PLAIN CLIENTS"));
-        let rows = members.iter().map(|it| {
-            member_row(it)
-                .into_iter()
-                .take(count)
-                .chain(has_mode.then(|| it.any_key.clone()))
-                .collect()
-        });
+        titles.push("PLAIN CLIENTS");
+        let rows = members
+            .iter()
+            .map(|it| member_row(it).into_iter().take(count).chain([it.any_key.clone()]).collect());
         format_table(&titles, rows)
     }
 
     /// Lists the problems with the names of the affected members and partitions, or reports that there are
     /// none.
     fn render_problems(&self) -> String {
-        let mut lines = match &self.problems {
-            Some(problems) => problems.iter().map(describe_problem).collect(),
-            None => self.derive_problems(),
-        };
+        let mut lines: String = self.problems.iter().map(describe_problem).collect();
         for (name, _) in self.queues.iter().filter(|(_, queue)| queue.dead_letters > 0) {
             let text = format!("the queue {name} has dead letters");
             if !lines.contains(&text) {
@@ -279,57 +257,6 @@ impl Overview {
             (false, _) => lines,
         }
     }
-
-    /// The problems of a node of an earlier release, which has no list of them.
-    fn derive_problems(&self) -> String {
-        let ids = |is: fn(&Partition) -> bool| {
-            let ids = self.cluster.partitions.iter().filter(|partition| is(partition));
-            ids.map(|partition| format!("p{}", partition.id)).collect::<Vec<_>>().join(" ")
-        };
-        let leaderless = ids(|partition| partition.leader.is_none());
-        let below = ids(|partition| is_known(partition) && partition.under_replicated);
-        let unknown = ids(|partition| !is_known(partition));
-        let dead = self.cluster.members.iter().filter(|member| !member.alive);
-        let dead: Vec<_> = dead.map(|member| member.name.as_str()).collect();
-        let mut lines = String::new();
-        for (problem, names) in [
-            ("without a leader", leaderless),
-            ("under-replicated", below),
-            ("state unknown, replicas not reachable", unknown),
-            ("members not seen", dead.join(" ")),
-        ] {
-            if !names.is_empty() {
-                let _infallible = writeln!(lines, "{problem}: {names}");
-            }
-        }
-        for member in &self.cluster.members {
-            if let Some(seconds) = member.slow_seconds.filter(|_| member.alive) {
-                let name = &member.name;
-                let _infallible =
-                    writeln!(lines, "{name} is too slow to lead, for {seconds} s now");
-            }
-        }
-        self.cluster.partitions.iter().for_each(|partition| write_problems(partition, &mut lines));
-        for LostGroup { group, reason } in &self.cluster.lost_groups {
-            let _infallible = writeln!(lines, "{group} has lost its quorum: {reason}");
-        }
-        for FailedReplica { group, cause, not_replaced_because, .. } in
-            &self.cluster.failed_replicas
-        {
-            let cause = cause.as_deref().unwrap_or("unknown cause");
-            let _infallible = write!(lines, "replica of {group} on {} died: {cause}", self.name);
-            if let Some(reason) = not_replaced_because {
-                let _infallible = write!(lines, "; not replaced: {reason}");
-            }
-            lines.push('\n');
-        }
-        lines += &persistence::problems(&self.data_folders);
-        lines.extend(self.cluster.partitioning.as_ref().and_then(balancing::ids_warning));
-        if self.cluster.summary.level != Level::Ok {
-            let _infallible = writeln!(lines, "{}", self.cluster.summary.text);
-        }
-        lines
-    }
 }
 
 fn member_row(member: &Member) -> Vec<String> {
@@ -347,8 +274,7 @@ fn member_row(member: &Member) -> Vec<String> {
         member.leads.to_string(),
         member.replicas.to_string(),
         member.node.clone(),
-        // Older nodes pass on the whole text of the cluster map.
-        member.version.split('+').next().unwrap_or_default().to_owned(),
+        member.version.clone(),
         format_number(member.led_slots.map(format_share)),
         format_number(member.stored_slots.map(format_share)),
         format_number(member.weight),
@@ -373,44 +299,6 @@ fn partition_row(partition: &Partition) -> Vec<String> {
         format_number(partition.tolerated_failures),
         notes(partition),
     ]
-}
-
-/// Adds the partition's memory and follower problems to the output.
-fn write_problems(partition: &Partition, lines: &mut String) {
-    let id = partition.id;
-    if !partition.full_on.is_empty() {
-        let members = format_names(&partition.full_on);
-        let _infallible = writeln!(
-            lines,
-            "p{id} refuses writes that need memory: maxmemory is used up on {members}"
-        );
-    }
-    if partition.pending_full {
-        let leader = partition.leader.as_deref().unwrap_or("its leader");
-        let _infallible = writeln!(
-            lines,
-            "p{id} refuses new pending writes to databases: pending-max is used up on {leader}"
-        );
-    }
-    if !partition.kept_by_leaving.is_empty() {
-        let members = format_names(&partition.kept_by_leaving);
-        let _infallible = writeln!(
-            lines,
-            "p{id} keeps its replica on {members}, which leaves, until another node can take it"
-        );
-    }
-    if let Some(bytes) = partition.missing_bytes {
-        let mib = bytes.div_ceil(1 << 20);
-        let _infallible = writeln!(
-            lines,
-            "p{id} has no room for another replica: one node needs {mib} MiB more memory"
-        );
-    }
-    for LaggingFollower { member, entries, seconds, .. } in partition.lagging.iter().flatten() {
-        let member = member.as_deref().unwrap_or("a former member");
-        let _infallible =
-            writeln!(lines, "p{id} on {member} is {entries} entries behind, for {seconds} s now");
-    }
 }
 
 fn notes(partition: &Partition) -> String {

@@ -23,7 +23,7 @@ use crate::remote::http_client::HttpClient;
 const KEY_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) fn run(args: &TopArgs) -> anyhow::Result<ExitCode> {
-    let admin = HttpClient::new(&args.admin)?;
+    let admin = crate::admin::connect(&args.admin)?;
     let first = Snapshot::load(&admin)?;
     if args.once {
         print_text(&render_once(&first));

@@ -133,7 +133,7 @@ pub(crate) enum Command {
     ///
     /// With auto, partitions split and merge as nodes join and leave, so that each node has its share of the slots.
     /// With a number, there are that many of equal size. The cluster serves clients meanwhile; each split or merge
-    /// pauses its slots for a moment. A change needs cluster version 2 (`hoard upgrade`).
+    /// pauses its slots for a moment.
     ///
     /// Waits until the partitions are as intended, and exits with 1 if they are not within --wait.
     Partitions(PartitionsArgs),

@@ -3,22 +3,22 @@ use super::*;
 /// A node's response, with more fields than are shown.
 const RESPONSE: &str = r#"{
   "cluster": "0000000000000000000000000000abcd", "epoch": "1.23",
-  "node": "00000000000000a1", "name": "a", "version": "0.1.1", "wall_clock_ms": 5,
+  "node": "00000000000000a1", "name": "a", "version": "0.1.6", "wall_clock_ms": 5, "problems": [],
   "ready": false, "node_ready": true, "failed_replicas_count": 0, "failed_replicas": [],
   "summary": {"level": "ok", "text": "All members are healthy."},
-  "cluster_version": {"active": 1, "required": 1, "supported": 1, "rollback_possible": false,
-    "text": "Cluster version 1 is active."},
+  "cluster_version": {"active": 6, "required": 6, "supported": 6, "rollback_possible": false,
+    "text": "Cluster version 6 is active."},
   "controller": {"leader": "a", "voters": ["a", "b", "c"]},
   "members": [
     {"node": "00000000000000a1", "name": "a", "zone": "east", "state": "active", "alive": true,
      "listen": "127.0.0.1:7001", "any_key": "127.0.0.1:8001", "http": "127.0.0.1:9001",
-     "peer": "127.0.0.1:17001", "leads": 1, "replicas": 2, "version": "0.1.1"},
+     "peer": "127.0.0.1:17001", "leads": 1, "replicas": 2, "version": "0.1.6"},
     {"node": "00000000000000b2", "name": "b", "zone": "", "state": "leaving", "alive": true,
      "listen": "127.0.0.1:7002", "any_key": "127.0.0.1:8002", "http": "127.0.0.1:9002",
-     "peer": "127.0.0.1:17002", "leads": 0, "replicas": 1, "version": "0.1.1+v1-2"},
+     "peer": "127.0.0.1:17002", "leads": 0, "replicas": 1, "version": "0.1.6"},
     {"node": "00000000000000c3", "name": "c", "zone": "", "state": "active", "alive": false,
      "listen": "127.0.0.1:7003", "any_key": "127.0.0.1:8003", "http": "127.0.0.1:9003",
-     "peer": "127.0.0.1:17003", "leads": 0, "replicas": 2, "version": "0.1.0"}
+     "peer": "127.0.0.1:17003", "leads": 0, "replicas": 2, "version": "0.1.5"}
   ],
   "partitions": [
     {"id": 0, "slots": [0, 8191], "generation": 1, "leader": "a", "term": 3,
@@ -29,22 +29,26 @@ const RESPONSE: &str = r#"{
      "voters": ["a", "c"], "learners": ["b"], "planned": ["a", "b", "c"], "keys": null,
      "under_replicated": true, "full_on": [], "pending_full": false, "kept_by_leaving": []}
   ],
-  "lost_groups": [{"group": "p1", "reason": "waits for c (127.0.0.1:17003)"}]
+  "lost_groups": []
 }"#;
 
+const NO_PROBLEMS: &str = r#""problems": []"#;
+
 #[test]
-fn the_status_lists_all_problems() {
+fn the_status_lists_members_partitions_and_moves() {
+    let problems = r#""problems": [{"kind": "no_leader", "level": "critical", "text": "p1 has no leader",
+      "affects_ready": true, "affects_node_ready": false}]"#;
     assert_eq!(
-        parse(RESPONSE).unwrap().render(),
+        parse(&RESPONSE.replace(NO_PROBLEMS, problems)).unwrap().render(),
         "\
 cluster 0000000000000000000000000000abcd, epoch 1.23, seen by a
-Cluster version 1 is active.
+Cluster version 6 is active.
 controller led by a, voters a b c
 
-MEMBER  STATE     ZONE  LISTENS ON      LEADS  REPLICAS  NODE              RELEASE
-a       active    east  127.0.0.1:7001  1      2         00000000000000a1  0.1.1
-b       leaving   -     127.0.0.1:7002  0      1         00000000000000b2  0.1.1
-c       not seen  -     127.0.0.1:7003  0      2         00000000000000c3  0.1.0
+MEMBER  STATE     ZONE  LISTENS ON      LEADS  REPLICAS  NODE              RELEASE  SLOTS LED  SLOTS STORED  PLAIN CLIENTS
+a       active    east  127.0.0.1:7001  1      2         00000000000000a1  0.1.6    -          -             127.0.0.1:8001
+b       leaving   -     127.0.0.1:7002  0      1         00000000000000b2  0.1.6    -          -             127.0.0.1:8002
+c       not seen  -     127.0.0.1:7003  0      2         00000000000000c3  0.1.5    -          -             127.0.0.1:8003
 
 PARTITION  SLOTS       LEADER  VOTERS  JOINING  KEYS  TERM  TOLERATES  NOTE
 p0         0-8191      a       a b c   -        12    3     1
@@ -54,22 +58,19 @@ MOVING  FROM  TO  SENT  SIZE  RATE  TIME LEFT
 p1      -     b   -     -     -     -
 copying 1 replica: 0B of 0B
 
-without a leader: p1
-under-replicated: p1
-members not seen: c
-p1 has lost its quorum: waits for c (127.0.0.1:17003)
+critical, not ready: p1 has no leader
 "
     );
 }
 
 #[test]
-fn the_list_of_a_node_replaces_the_derived_problems_and_stays_text() {
+fn problems_have_their_level_and_advice_and_stay_text() {
     let problems = r#""problems": [
       {"kind": "lost_quorum", "level": "critical", "text": "p1 waits", "command": "hoard recover",
        "affects_ready": true, "affects_node_ready": false},
       {"kind": "later", "level": "notice", "text": "a\nb", "affects_ready": false, "affects_node_ready": false}
-    ], "ready""#;
-    let lines = parse(&RESPONSE.replacen(r#""ready""#, problems, 1)).unwrap().render_problems();
+    ]"#;
+    let lines = parse(&RESPONSE.replace(NO_PROBLEMS, problems)).unwrap().render_problems();
     assert_eq!(lines, "critical, not ready: p1 waits (try `hoard recover`)\nwarning: a\u{fffd}b\n");
 }
 
@@ -116,11 +117,10 @@ fn shares_reshapes_and_the_progress_of_moves_are_shown() {
     let page = status.render();
     for expected in [
         "\npartitions: 2 (setting: auto), virtual nodes: 64\nreshaping p0 into the slots 0-99 100-8191\n",
-        "RELEASE  SLOTS LED  SLOTS STORED  WEIGHT\n",
-        "0.1.1    50.0%      100.0%        2\n",
+        "RELEASE  SLOTS LED  SLOTS STORED  WEIGHT  PLAIN CLIENTS\n",
+        "0.1.6    50.0%      100.0%        2       127.0.0.1:8001\n",
         "moves to a b c\n",
         "\np1      b     b   1M    9M    2M/s  4s\ncopying 1 replica: 1M of 9M at 2M/s, about 4s left\n",
-        "\nonly 17 partition ids are left",
     ] {
         assert!(page.contains(expected), "{expected}: {page}");
     }
@@ -133,7 +133,6 @@ fn a_healthy_cluster_has_no_problems() {
     let mut status = parse(RESPONSE).unwrap();
     status.cluster.partitions.truncate(1);
     status.cluster.members.truncate(2);
-    status.cluster.lost_groups.clear();
     assert!(status.render().ends_with("\n\nall is well\n"), "{}", status.render());
     status.cluster.zone_risk = Some("A zone may fail.".to_owned());
     let page = status.render();
@@ -141,30 +140,11 @@ fn a_healthy_cluster_has_no_problems() {
 }
 
 #[test]
-fn slow_members_and_replicas_that_lag_are_shown() {
+fn a_slow_member_is_marked() {
     let mut status = parse(RESPONSE).unwrap();
-    status.cluster.partitions.truncate(1);
-    status.cluster.members.truncate(2);
-    status.cluster.lost_groups.clear();
     status.cluster.members[0].slow_seconds = Some(34);
-    status.query_leaders(|_| None);
     let page = status.render();
-    assert!(page.contains("\na       slow     east"), "{page}");
-    assert!(page.ends_with("\n\na is too slow to lead, for 34 s now\n"), "{page}");
-
-    // Only the leader knows the lagging followers, so it is queried even if the partition is known.
-    status.cluster.members[0].slow_seconds = None;
-    status.name = "b".to_owned();
-    status.query_leaders(|http| {
-        assert_eq!(http, "127.0.0.1:9001");
-        let mut leader = parse(RESPONSE).unwrap();
-        let (member, entries, seconds) = (Some("b".to_owned()), 1200, 7);
-        leader.cluster.partitions[0].lagging =
-            Some(vec![LaggingFollower { member, entries, seconds, unknown: Default::default() }]);
-        Some(leader)
-    });
-    let page = status.render();
-    assert!(page.contains("\np0 on b is 1200 entries behind, for 7 s now\n"), "{page}");
+    assert!(page.contains("\na       slow      east"), "{page}");
 }
 
 #[test]
@@ -181,6 +161,7 @@ fn other_responses_are_rejected() {
         "this node is not a member of a cluster yet",
     );
     check(r#"{"cluster": "1"}"#, "unsupported response format");
+    check(&RESPONSE.replace(NO_PROBLEMS, r#""other": []"#), "unsupported response format");
     check(&RESPONSE.replace("[0, 8191]", "0"), "unsupported response format");
 }
 
@@ -190,7 +171,6 @@ fn words_of_a_later_release_are_shown() {
         RESPONSE.replace(r#""leaving""#, r#""resting""#).replace(r#""ok""#, r#""notice""#);
     let page = parse(&response).unwrap().render();
     assert!(page.contains("\nb       resting "), "{page}");
-    assert!(page.ends_with("\nAll members are healthy.\n"), "{page}");
 }
 
 #[test]
@@ -211,8 +191,6 @@ fn missing_details_are_queried_from_the_leader() {
     status.query_leaders(|_| None);
     let page = status.render();
     assert!(page.contains("p0         0-8191      a       ?"), "{page}");
-    assert!(page.contains("\nstate unknown, replicas not reachable: p0\n"), "{page}");
-    assert!(page.contains("\nunder-replicated: p1\n"), "{page}");
 }
 
 #[test]
@@ -226,51 +204,6 @@ fn the_report_of_the_leader_replaces_that_of_an_incomplete_replica() {
         status.query_leaders(|_| parse(RESPONSE).ok());
         assert_eq!(status.render(), seen_by_b().render());
     }
-}
-
-#[test]
-fn a_failed_replica_is_shown_with_its_cause() {
-    let mut status = parse(RESPONSE).unwrap();
-    status.cluster.partitions.truncate(1);
-    status.cluster.members.truncate(2);
-    status.cluster.lost_groups.clear();
-    let dead = |group: &str, reason: Option<&str>| FailedReplica {
-        group: group.to_owned(),
-        replica: "7".to_owned(),
-        cause: Some("corrupt entry".to_owned()),
-        not_replaced_because: reason.map(str::to_owned),
-    };
-    status.cluster.failed_replicas = vec![dead("p0", None), dead("controller", Some("no quorum"))];
-    let expected = "\n\n\
-replica of p0 on a died: corrupt entry
-replica of controller on a died: corrupt entry; not replaced: no quorum
-";
-    assert!(status.render().ends_with(expected), "{}", status.render());
-}
-
-#[test]
-fn missing_memory_is_named() {
-    let mut status = parse(RESPONSE).unwrap();
-    status.cluster.partitions.truncate(1);
-    status.cluster.members.truncate(2);
-    status.cluster.lost_groups.clear();
-    status.cluster.partitions[0].full_on = vec!["b".to_owned(), "a".to_owned()];
-    status.cluster.partitions[0].missing_bytes = Some(3 << 20);
-    let expected = "
-p0 refuses writes that need memory: maxmemory is used up on a b
-p0 has no room for another replica: one node needs 3 MiB more memory
-";
-    assert!(status.render().ends_with(expected), "{}", status.render());
-
-    status.cluster.partitions[0].full_on.clear();
-    status.cluster.partitions[0].pending_full = true;
-    status.cluster.partitions[0].kept_by_leaving = vec!["b".to_owned()];
-    let expected = "
-p0 refuses new pending writes to databases: pending-max is used up on a
-p0 keeps its replica on b, which leaves, until another node can take it
-p0 has no room for another replica: one node needs 3 MiB more memory
-";
-    assert!(status.render().ends_with(expected), "{}", status.render());
 }
 
 #[test]
