@@ -19,9 +19,6 @@ use crate::config::address::{Advertised, Host, ListenAddr, port_beside};
 use crate::config::redis_conf;
 use crate::config::redis_conf::arguments::{self, Argument};
 
-/// Editors on Windows begin a file with it.
-const BYTE_ORDER_MARK: char = '\u{feff}';
-
 /// The configuration of the node and of its process.
 #[derive(Debug)]
 pub(crate) struct Settings {
@@ -181,8 +178,7 @@ impl ConfigFile {
     pub(crate) fn read(path: &Path) -> Result<Self, SettingsError> {
         let unreadable = |error| SettingsError::ConfigUnreadable { path: path.to_owned(), error };
         let bytes = redis_conf::read(path).map_err(unreadable)?;
-        let text = std::io::read_to_string(bytes.as_slice())
-            .map(|text| text.trim_start_matches(BYTE_ORDER_MARK).to_owned());
+        let text = std::io::read_to_string(bytes.as_slice());
         let is_toml = text.as_ref().is_ok_and(|it| toml::from_str::<IgnoredAny>(it).is_ok())
             || path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"))
             || redis_conf::resembles_toml(&bytes);
@@ -218,7 +214,7 @@ pub(crate) struct FileError {
 
 /// Parses a configuration file. Its keys may have underscores and capitals, as the variables do.
 pub(crate) fn parse(text: &str) -> Result<Layer, FileError> {
-    let mut text = text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text).to_owned();
+    let mut text = text.to_owned();
     let keys = toml::from_str::<BTreeMap<Spanned<String>, IgnoredAny>>(&text).unwrap_or_default();
     for span in keys.keys().map(Spanned::span) {
         // The length stays the same, and so do the positions of later keys and of errors.
@@ -384,10 +380,10 @@ fn read_secret(flag: &'static str, path: PathBuf) -> Result<Secret, SettingsErro
     }
 }
 
-/// Reads a token. White space around it is ignored.
+/// Reads a token, without byte order marks and the white space around it. A lenient decoder could change the secret.
 fn read_token(path: PathBuf) -> Result<String, SettingsError> {
     let flag = "admin-token-file";
-    match fs::read_to_string(&path).map(|content| content.replace(BYTE_ORDER_MARK, "")) {
+    match fs::read_to_string(&path).map(|content| content.replace('\u{feff}', "")) {
         Ok(content) if content.trim().is_empty() => {
             Err(SettingsError::Secret { flag, path, error: SecretError::Empty })
         }
