@@ -1,4 +1,6 @@
 //! Parsing of sizes and durations with units: `64mb`, `1gb`, `200ms`, `30s`.
+//!
+//! `humantime` 2.4 is not used: it panics on `18446744073709551615s1000ms`, which a client could send with `CONFIG SET`.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,6 @@
 //! URLs of servers. Neither their errors nor their text contain credentials.
+//!
+//! The crate `url` is not used: it ends a password at `/`, `?` or `#`, and may then read a part of it as the host.
 
 use std::fmt;
 use std::str::FromStr;

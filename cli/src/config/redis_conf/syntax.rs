@@ -15,6 +15,8 @@ pub(super) fn lines(text: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
 }
 
 /// Returns true if a text that is no valid TOML was meant to be: most of its lines, or half of them and the first, look so.
+///
+/// Otherwise the broken TOML `requirepass =` would be a valid redis.conf, with the password `=`.
 pub(crate) fn resembles_toml(text: &[u8]) -> bool {
     let is_toml = |(_, line): (usize, &[u8])| {
         let key_bytes = line.iter().position(|byte| b" \t=".contains(byte)).unwrap_or(line.len());

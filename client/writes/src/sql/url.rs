@@ -45,6 +45,7 @@ pub(super) fn invalid(error: sqlx::Error) -> String {
     format!("{error}; encode #, /, ? and @ in a password as %23, %2F, %3F and %40")
 }
 
+/// `openssl-probe` is not used: it silently ignores an `SSL_CERT_FILE` that does not exist, and finds no file on macOS.
 pub(super) fn system_ca_file() -> Result<String, Reason> {
     let usual = SYSTEM_CA_FILES.into_iter().find(|it| Path::new(it).exists());
     let file = std::env::var("SSL_CERT_FILE").ok().or(usual.map(str::to_owned));

@@ -48,7 +48,8 @@ impl Blocks {
     }
 
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Cause> {
-        // Blocks are ASCII, so this decodes UTF-16, and removes byte order marks.
+        // Blocks are ASCII, so this decodes UTF-16, and removes byte order marks. A text decoder would miss a block
+        // that was appended in another encoding.
         let ascii = bytes.iter().filter(|byte| matches!(byte, 1..0x80));
         let blocks = split(&ascii.copied().map(char::from).collect::<String>())?;
         match bytes.trim_ascii() {
