@@ -63,3 +63,17 @@ pub(super) async fn is_unchanged(core: &ControlContext, list: &Addresses) -> boo
         new.list == old.list || new.list == BTreeSet::from_iter(followed)
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_note_of_0_1_5_is_read_and_written() {
+        let path = scatterhoard_recorded::path("0.1.5/records/join.json");
+        let text = std::fs::read_to_string(path).unwrap();
+        let note: Note = serde_json::from_str(&text).unwrap();
+        assert_eq!((note.own.port(), note.list.len()), (24_153, 3));
+        assert_eq!(serde_json::to_string(&note).unwrap(), text.trim_end());
+    }
+}

@@ -17,6 +17,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::net::MemoryNet;
 
+/// Only release 0.1.0 sent these. They get no response, and their numbers must get no other meaning.
+const RESERVED_KINDS: [u8; 2] = [0x1a, 0x1b];
+
 #[test]
 fn changes_have_the_recorded_effect_on_the_map() {
     let mut transcript = Transcript::open("5078941/map.txt");
@@ -83,9 +86,11 @@ async fn a_replica_follows_a_leader_of_an_earlier_release() {
     for block in transcript.blocks() {
         let (kind, (reply, response)) = (block.bytes("kind")[0], Responder::local());
         groups.handle(caller, kind, block.bytes("request").into(), reply);
-        let response = response.await.unwrap();
-        let response = response.unwrap_or_else(|error| panic!("{}: {error}", block.place()));
-        block.check_bytes("response", &response);
+        let response = response.await.ok().and_then(Result::ok);
+        assert_eq!(response.is_none(), RESERVED_KINDS.contains(&kind), "{}", block.place());
+        if let Some(response) = response {
+            block.check_bytes("response", &response);
+        }
         tokio::time::sleep(Duration::from_millis(10)).await;
         block.check("epoch", &maps.newest().map_or(0, |map| map.epoch.index).to_string());
         kinds.insert(kind);

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_cluster::{
-    Gossip, GossipConfig, LeaderHint, LinkFault, MemoryAdvert, Network, NodeMeta, Secret,
+    Datagrams, Gossip, GossipConfig, LeaderHint, LinkFault, MemoryAdvert, Network as _, NodeMeta,
+    Secret,
 };
-use scatterhoard_recorded::Transcript;
+use scatterhoard_recorded::{Transcript, to_hex};
 use scatterhoard_ring::{
     ClusterId, Endpoints, Epoch, Generation, GroupId, MemberState, NodeId, PartitionId,
 };
@@ -63,14 +64,27 @@ fn config(node: u8, seeds: Vec<SocketAddr>) -> GossipConfig {
     }
 }
 
-async fn start(net: Arc<dyn Network>, node: u8, seeds: Vec<SocketAddr>) -> Gossip {
-    Gossip::start(net, config(node, seeds), meta(node)).await.expect("the address is free")
+async fn start(net: &MemoryNet, node: u8, config: GossipConfig) -> Gossip {
+    Gossip::start(Arc::new(net.clone()), config, meta(node)).await.expect("the address is free")
+}
+
+/// Starts a node without a secret, whose datagrams are not encrypted. Returns it with the socket of its only seed.
+async fn start_plain(node: u8) -> (Gossip, Box<dyn Datagrams>) {
+    let (net, seed) = (MemoryNet::default(), addr(3 - node));
+    let socket = net.bind_udp(seed).await.expect("the address is free");
+    (start(&net, node, GossipConfig { secret: None, ..config(node, vec![seed]) }).await, socket)
+}
+
+async fn receive(socket: &dyn Datagrams) -> Vec<u8> {
+    let mut buffer = vec![0; 1 << 16];
+    let (length, _) = socket.recv_from(&mut buffer).await.expect("a datagram");
+    buffer[..length].to_vec()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_node_of_an_earlier_release_is_seen_until_it_leaves() {
     let (mut transcript, net) = (Transcript::open("5078941/gossip-in.txt"), MemoryNet::default());
-    let gossip = start(Arc::new(net.clone()), 1, Vec::new()).await;
+    let gossip = start(&net, 1, config(1, Vec::new())).await;
     let socket = net.bind_udp(addr(2)).await.unwrap();
     let seen = || gossip.views().borrow().alive.get(&NodeId::new(2)).map(|it| it.meta.clone());
     for block in transcript.blocks() {
@@ -91,22 +105,26 @@ async fn a_node_of_an_earlier_release_is_seen_until_it_leaves() {
 /// A build may add texts, and compress differently.
 #[tokio::test(start_paused = true)]
 async fn a_node_of_an_earlier_release_gets_the_texts_that_it_needs() {
-    let mut transcript = Transcript::open("5078941/gossip-out.txt");
+    let mut datagrams = Transcript::open("0.1.5/gossip-out.txt");
+    let mut texts = Transcript::open("5078941/gossip-out.txt");
     for node in [1, 2] {
-        let (block, net) = (transcript.block(&format!("node {node}")), MemoryNet::default());
-        let _gossip = start(Arc::new(net.clone()), node, Vec::new()).await;
-        let (socket, mut buffer) = (net.bind_udp(addr(3 - node)).await.unwrap(), vec![0; 1 << 16]);
+        let input = format!("node {node}");
+        let block = datagrams.block(&input);
+        let (_other, socket) = start_plain(3 - node).await;
+        block.record_if_missing("syn", &to_hex(&receive(&*socket).await));
+
+        let (_gossip, socket) = start_plain(node).await;
+        let _own_syn = receive(&*socket).await;
         socket.send_to(&block.bytes("syn"), addr(node)).await.unwrap();
-        let (length, _) = socket.recv_from(&mut buffer).await.unwrap();
-        let datagram = &buffer[..length];
-        block.check_bytes("answer", datagram);
+        let datagram = receive(&*socket).await;
+        block.check_bytes("answer", &datagram);
         let delta = match datagram.windows(4).position(|it| it == ZSTD_MAGIC) {
-            Some(at) => zstd::decode_all(&datagram[at..length - 1]).unwrap(),
-            None => datagram.to_vec(),
+            Some(at) => zstd::decode_all(&datagram[at..datagram.len() - 1]).unwrap(),
+            None => datagram,
         };
         let counted = |text: &str| [&(text.len() as u16).to_le_bytes(), text.as_bytes()].concat();
         for key in ["labels", "ends", "epoch", "leads", "memory", "state", "health"] {
-            let text = block.get(key).unwrap().replace("\\n", "\n");
+            let text = texts.block(&input).get(key).unwrap().replace("\\n", "\n");
             let entry = [counted(key), counted(&text)].concat();
             let is_sent = delta.windows(entry.len()).any(|it| it == entry);
             assert!(is_sent, "{key} of node {node}: {}", delta.escape_ascii());
@@ -148,11 +166,10 @@ async fn replay_encrypted(recording: &str) -> NodeMeta {
     let cluster =
         ClusterId::new(u128::from_be_bytes(sender.bytes("cluster").try_into().expect("16 bytes")));
     let node = NodeId::new(u64::from_be_bytes(sender.bytes("node").try_into().expect("8 bytes")));
-    let net = Arc::new(MemoryNet::default());
+    let net = MemoryNet::default();
     let socket = net.bind_udp(addr(2)).await.expect("the address is free");
     let config = GossipConfig { cluster, ..config(1, Vec::new()) };
-    let gossip =
-        Gossip::start_with_encryption(net, config, meta(1), || true).await.expect("it starts");
+    let gossip = start(&net, 1, config).await;
     for block in blocks {
         let millis =
             block.input().strip_prefix("after ").expect("a pause").parse().expect("a number");
@@ -161,8 +178,6 @@ async fn replay_encrypted(recording: &str) -> NodeMeta {
     }
     let seen = gossip.views().borrow().alive.get(&node).expect("it is alive").meta.clone();
     sender.check("labels", &format!("{} {} {}", seen.name, seen.zone, seen.version));
-    let mut buffer = vec![0; 1 << 16];
-    let (length, _) = socket.recv_from(&mut buffer).await.expect("an answer");
-    sender.check_bytes("answer", &buffer[..length]);
+    sender.check_bytes("answer", &receive(&*socket).await);
     seen
 }

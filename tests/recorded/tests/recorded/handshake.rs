@@ -1,5 +1,5 @@
-//! The offers in a handshake: TLS, and a password. The test calls a whole node with a hello of 0.1.1, and continues with its
-//! own code for what that release does. Like the recording, this code must not follow a change of the build.
+//! The offers in a handshake: TLS, a password, and a cluster name. The test calls a whole node with a hello of 0.1.5, and
+//! continues with its own code for what that release does. Like the recording, this code must not follow a change of the build.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use scatterhoard_cluster::{BoxStream, Network as _};
-use scatterhoard_node::{Config, Environment, Node, Secret};
+use scatterhoard_node::{Environment, Node, NodeConfig, NodeOptions, Secret};
 use scatterhoard_recorded::{Block, Transcript};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsConnector;
@@ -19,11 +19,11 @@ const ACCEPTED: &[u8] = &[0];
 const OFFER_TLS: u8 = 1;
 
 /// Starts a node, and connects to a peer port that the network does not record.
-async fn connect(config: Config) -> (Node, BoxStream) {
+async fn connect(options: NodeOptions) -> (Node, BoxStream) {
     let peer = SocketAddr::from(([127, 0, 0, 1], 1));
     let net = MemoryNet::default();
     let environment = Environment { net: Arc::new(net.clone()), seed: 1, ..Environment::system() };
-    let node = Node::start(Config { peer, ..config }, environment).await.expect("it starts");
+    let node = Node::start(options.peer(peer), environment).await.expect("it starts");
     (node, net.connect(peer).await.expect("it listens"))
 }
 
@@ -63,20 +63,38 @@ async fn call(block: &mut Block, mut stream: BoxStream) -> std::io::Result<()> {
     Ok(())
 }
 
+fn with_secret() -> NodeOptions {
+    NodeOptions::new().secret(Secret::parse(b"recorded").ok())
+}
+
 #[tokio::test(start_paused = true)]
-async fn a_node_accepts_the_offers_of_0_1_1() {
-    let mut transcript = Transcript::open("0.1.1/handshake.txt");
-    let redis = || Config { replaces_redis: true, ..Config::default() };
-    let users =
-        |lines: &str| Config { users: lines.lines().map(str::to_owned).collect(), ..redis() };
-    for (input, config) in [
-        ("TLS", Config { secret: Secret::parse(b"recorded").ok(), ..Config::default() }),
-        ("requirepass", Config { requirepass: Some("recorded".to_owned()), ..redis() }),
+async fn a_node_accepts_the_offers_of_0_1_5() {
+    let mut transcript = Transcript::open("0.1.5/handshake.txt");
+    let redis = || NodeConfig { replaces_redis: true, ..NodeConfig::default() };
+    let users = |lines: &str| {
+        NodeConfig { users: lines.lines().map(str::to_owned).collect(), ..redis() }.into()
+    };
+    for (input, options) in [
+        ("TLS", with_secret()),
+        ("a cluster name", with_secret().cluster_name(Some("shop".to_owned()))),
+        ("requirepass", NodeConfig { requirepass: Some("recorded".to_owned()), ..redis() }.into()),
         ("an unrestricted user", users("user default on >a +get\nuser u on >b ~* &* +@all")),
         ("only restricted users", users("user default on >a +get\nuser u on >b +set")),
     ] {
-        let (node, stream) = connect(config).await;
+        let (node, stream) = connect(options).await;
         call(transcript.block(input), stream).await.expect(input);
+        node.shutdown().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_hellos_of_0_1_1_are_read_and_refused_with_the_way_to_upgrade() {
+    for block in Transcript::open("0.1.1/handshake.txt").blocks() {
+        let (node, mut stream) = connect(with_secret()).await;
+        stream.write_all(&packet(&block.bytes("hello"))).await.unwrap();
+        let response = String::from_utf8(read_packet(&mut stream).await.unwrap()).unwrap();
+        let is_refused = response.starts_with("\x01release 0.1.1 ");
+        assert!(is_refused && response.contains("`hoard upgrade`"), "{response}");
         node.shutdown().await;
     }
 }

@@ -1,4 +1,4 @@
-//! Whole nodes of this build send the requests that nodes of 5078941 sent in the same situations, and give the same
+//! Whole nodes of this build send the requests that nodes of releases sent in the same situations, and give the same
 //! responses. This covers the senders, and the messages that have no codec of their own.
 
 mod scenarios;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_cluster::{BoxStream, Network as _};
-use scatterhoard_node::{AnyKeyReads, ClusterVersion, Config, Environment, Node, WallClock};
+use scatterhoard_node::{AnyKeyReads, ClusterVersion, Environment, Node, NodeConfig, WallClock};
 use scatterhoard_recorded::{Block, Transcript, to_hex};
 use scatterhoard_store::UnixMillis;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -20,6 +20,8 @@ use crate::net::{Exchange, Fault, MemoryNet, PEER_PORT};
 const MS: Duration = Duration::from_millis(1);
 /// Enough for a join, and for the moves of replicas and leaders after it.
 const SETTLING_TIME: Duration = Duration::from_secs(20);
+/// The cluster version of release 0.1.5.
+const VERSION_6: ClusterVersion = ClusterVersion::new(6);
 const FORWARD: u8 = 0x26;
 const LISTEN: u16 = 6379;
 const ANY_KEY: u16 = 7379;
@@ -37,15 +39,15 @@ fn addr(node: u8, port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, node], port))
 }
 
-fn config(number: u8) -> Config {
-    Config {
+fn config(number: u8) -> NodeConfig {
+    NodeConfig {
         name: Some(format!("n{number}")),
         listen: addr(number, LISTEN),
         any_key: addr(number, ANY_KEY),
         http: addr(number, HTTP),
         peer: addr(number, PEER_PORT),
         partitions: 1,
-        ..Config::default()
+        ..NodeConfig::default()
     }
 }
 
@@ -57,17 +59,17 @@ struct Cluster {
 
 impl Cluster {
     async fn add(&mut self, number: u8) {
-        let config = Config {
+        let config = NodeConfig {
             join: self.nodes.iter().map(|(other, _)| addr(*other, PEER_PORT).to_string()).collect(),
             any_key_reads: AnyKeyReads::Near,
-            cluster_version_max: ClusterVersion::FIRST,
+            cluster_version_max: VERSION_6,
             ..config(number)
         };
         self.nodes.push((number, self.start(config, number.into()).await));
         sleep(SETTLING_TIME).await;
     }
 
-    async fn start(&self, config: Config, seed: u64) -> Node {
+    async fn start(&self, config: NodeConfig, seed: u64) -> Node {
         let net = Arc::new(self.net.of_peer(config.peer));
         let wall = Arc::clone(&self.wall);
         let environment = Environment { net, wall, seed, state_dir: None };
@@ -164,7 +166,7 @@ impl Client {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_exchange_the_recorded_messages() {
+async fn nodes_exchange_the_messages_of_0_1_5_and_no_other_kinds() {
     let wall = Arc::new(SimulatedClock(Instant::now()));
     let mut cluster = Cluster { net: MemoryNet::default(), wall, nodes: Vec::new() };
     for number in 1..=3 {
@@ -180,12 +182,14 @@ async fn nodes_exchange_the_recorded_messages() {
     sleep(SETTLING_TIME).await;
     cluster.find_leader().await;
 
-    let (mut transcript, exchanges) =
-        (Transcript::open("5078941/traffic.txt"), cluster.net.exchanges());
+    let mut exchanges = cluster.net.exchanges();
+    exchanges.extend(scenarios::run(VERSION_6).await);
+    scenarios::assert_known_kinds(VERSION_6, &exchanges);
+    let mut transcript = Transcript::open("0.1.5/traffic.txt");
     let mut blocks = transcript.blocks();
     let timers = blocks.next().unwrap().bytes("timers");
     let has_timers = |hello: &Vec<u8>| hello.windows(timers.len()).any(|it| it == timers);
-    assert!(cluster.net.hellos().iter().any(has_timers), "5078941 refuses another text of timers");
+    assert!(cluster.net.hellos().iter().any(has_timers), "0.1.5 refuses another text of timers");
     blocks.for_each(|block| assert_occurs(block, &exchanges));
 }
 

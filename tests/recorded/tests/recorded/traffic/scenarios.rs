@@ -1,4 +1,4 @@
-//! The traffic of later cluster versions: three nodes with data folders run `version_N.scenario`, as processes of the
+//! The traffic of each cluster version: three nodes with data folders run `version_N.scenario`, as processes of the
 //! release with that version did.
 
 use std::collections::BTreeMap;
@@ -14,18 +14,19 @@ const SENTINEL: u16 = 26_379;
 const PAUSE: Duration = Duration::from_secs(6);
 
 /// The kinds of requests that each cluster version adds.
-const KINDS: [&str; 5] = [
+const KINDS: [&str; 6] = [
     "5078941/request-kinds.txt",
     "0.1.1/request-kinds.txt",
     "0.1.2/request-kinds.txt",
     "0.1.3/request-kinds.txt",
     "0.1.4/request-kinds.txt",
+    "0.1.5/request-kinds.txt",
 ];
 
 impl Cluster {
     async fn start_with_folders(&mut self, folder: &Path, version: ClusterVersion, seed: u64) {
         let starts = (1..=3).map(async |number| {
-            let config = Config {
+            let config = NodeConfig {
                 join: (1..=3).map(|other| addr(other, PEER_PORT).to_string()).collect(),
                 sentinel: (number < 3).then(|| addr(number, SENTINEL)),
                 data_dir: Some(folder.join(number.to_string())),
@@ -122,15 +123,22 @@ async fn nodes_exchange_the_messages_of_0_1_4_and_no_other_kinds() {
 }
 
 async fn check(version: ClusterVersion, recording: &str) {
+    let exchanges = run(version).await;
+    Transcript::open(recording).blocks().for_each(|it| assert_occurs(it, &exchanges));
+    assert_known_kinds(version, &exchanges);
+}
+
+pub(super) async fn run(version: ClusterVersion) -> Vec<Exchange> {
     let folder = tempfile::tempdir().expect("writable");
     let wall = Arc::new(SimulatedClock(Instant::now()));
     let mut cluster = Cluster { net: MemoryNet::default(), wall, nodes: Vec::new() };
     cluster.start_with_folders(folder.path(), version, 0).await;
     cluster.run_scenario(folder.path(), version).await;
     cluster.stop().await;
+    cluster.net.exchanges()
+}
 
-    let exchanges = cluster.net.exchanges();
-    Transcript::open(recording).blocks().for_each(|it| assert_occurs(it, &exchanges));
+pub(super) fn assert_known_kinds(version: ClusterVersion, exchanges: &[Exchange]) {
     let mut kinds = Vec::from_iter(KINDS[..version.number().into()].iter().map(Transcript::open));
     let kinds = kinds.iter_mut().flat_map(Transcript::blocks).flat_map(|it| it.bytes("number"));
     let of_raft = 0x10..=0x1c;
