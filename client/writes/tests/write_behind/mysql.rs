@@ -1,5 +1,6 @@
 //! The rules that only MySQL and MariaDB need.
 
 mod locks;
+mod recorded;
 mod refusals;
 mod values;
