@@ -34,6 +34,11 @@ pub trait Transport: Send + Sync + 'static {
     }
 }
 
+/// Returns true if the node must not log the request yet (`UPGRADE`), or cannot decode it (`ERR`).
+pub(crate) fn needs_upgrade(error: &Error) -> bool {
+    matches!(error, Error::Refused { code, .. } if code == "UPGRADE" || code == "ERR")
+}
+
 /// In a script, `TIME` is the time of the partition. Otherwise it is the clock of a node, which may be behind.
 const TIME_SCRIPT: &str =
     "local time = redis.call('TIME') return time[1] * 1000 + math.floor(time[2] / 1000)";

@@ -42,6 +42,8 @@ const FLUSHING_ID_MIN: u64 = u64::MAX << 40;
 /// Any number of processes can run workers of the same queue: they share its buckets about evenly. If a worker is killed,
 /// the others continue when its leases expire.
 ///
+/// Needs cluster version 5. Until the cluster has it, the worker logs a warning, and operations wait in the queue.
+///
 /// ```no_run
 /// # #[cfg(feature = "sqlite")]
 /// # async fn example() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {

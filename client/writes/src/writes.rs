@@ -204,10 +204,9 @@ impl Writes {
     }
 
     /// Multiplies a counter. It is merged exactly and in order with the other operations: `add(1)`, `mul(2)` and `add(3)`
-    /// are written as `x * 2 + 5`. It needs cluster version 2, and waits in the queue for a worker that knows it.
+    /// are written as `x * 2 + 5`.
     ///
-    /// Upgrade all readers first: a library of 0.1.0 cannot read a row with a pending multiplication. Your own
-    /// `TransactionalSink` reads the factors from `Changes::iter`.
+    /// Your own `TransactionalSink` reads the factors from `Changes::iter`.
     ///
     /// # Errors
     /// As [`Self::add`].
@@ -326,9 +325,6 @@ impl Writes {
 
     /// Executes an SQL statement that sets these columns of this row, after its delay. Until then, [`Self::load`] returns
     /// the row as after a [`put`](Self::put) of the columns. Only the statement is written to the database.
-    ///
-    /// It needs cluster version 2, and waits in the queue for a worker that knows it. Upgrade all readers first: a
-    /// library of 0.1.0 cannot read a row with such a pending operation.
     ///
     /// # Errors
     /// See [`WriteError`].

@@ -70,8 +70,8 @@ pub enum RequestV2<'a> {
         /// Up to [`OPERATIONS_MAX`](crate::OPERATIONS_MAX) operations.
         operations: Vec<(Row<'a>, OperationV2<'a>)>,
     },
-    /// As [`Request::Take`], by a worker that knows cluster version 2. A worker sends it after its `Take` was
-    /// [refused](crate::Refusal::UnknownBatch).
+    /// As [`Request::Take`], by a worker that knows cluster version 2. Workers up to release 0.1.5 send it after their
+    /// `Take` was [refused](crate::Refusal::UnknownBatch).
     Take {
         /// The worker.
         worker: WorkerId,

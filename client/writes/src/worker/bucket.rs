@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use super::{FLUSHING_ID_MIN, RETRY_PAUSE_MAX, Shared, flushing_worker_id, worker_id};
+use crate::transport::needs_upgrade;
 use crate::{SinkError, TransactionalSink};
 
 mod receipts;
@@ -59,8 +60,6 @@ pub(super) struct BucketWorker<S> {
     last_batch: Option<BatchNumber>,
     /// The batch that this worker has frozen, while it has seen no attempt that could have committed it.
     unwritten: Option<BatchNumber>,
-    /// Number of the kinds of `Take` that the bucket has refused. An older cluster does not know the later ones.
-    refused_takes_count: u8,
     /// The last batch that this worker has confirmed.
     confirmed: BatchNumber,
     /// The number of the last written batch that the cluster did not know.
@@ -105,6 +104,11 @@ enum BucketError {
     Fenced,
     #[error("cluster: {0}")]
     Cluster(#[from] scatterhoard_client::Error),
+    #[error(
+        "workers need cluster version 5: upgrade all nodes, then run `hoard upgrade`; \
+         operations wait in the queue until then (reply: {0})"
+    )]
+    OldCluster(scatterhoard_client::Error),
     #[error("bucket: {0}")]
     Refused(Refusal),
     #[error("unexpected reply of the cluster")]
@@ -137,7 +141,6 @@ impl<S: TransactionalSink> BucketWorker<S> {
             timeout_factor: 1,
             last_batch: None,
             unwritten: None,
-            refused_takes_count: 0,
             confirmed: BatchNumber(0),
             last_unknown: AtomicU64::new(0),
             checked_at: None,
@@ -164,8 +167,8 @@ impl<S: TransactionalSink> BucketWorker<S> {
         // Not for each bucket: usually, all of them fail together.
         let is_first =
             self.failed_count == 1 && self.shared.failing_count.fetch_add(1, Relaxed) == 0;
-        // The first error of a sink may not show the cause yet.
-        let is_new = matches!(error, BucketError::Sink(_))
+        // The first error may not show the cause yet.
+        let is_new = matches!(error, BucketError::Sink(_) | BucketError::OldCluster(_))
             && self.shared.warnings.is_due(&[&error.to_string()]);
         if is_first || is_new {
             warn!(bucket = self.bucket, %error, "a batch was not written; it will be repeated");
@@ -191,9 +194,8 @@ impl<S: TransactionalSink> BucketWorker<S> {
                 self.set_token(token);
             }
         }
-        // The error may be that of a new cluster with an older version.
-        self.refused_takes_count = 0;
-        self.error = Some(error);
+        // A bucket could record the advice to upgrade only after the upgrade.
+        self.error = Some(error).filter(|it| !matches!(it, BucketError::OldCluster(_)));
         self.release().await;
         Next::Retry(pause)
     }
@@ -220,18 +222,7 @@ impl<S: TransactionalSink> BucketWorker<S> {
 
     async fn take_and_write(&mut self) -> Result<Next, BucketError> {
         let error = self.error.as_ref().map_or_else(String::new, ToString::to_string);
-        let started = Instant::now();
-        let mut reply = self.take(&error).await?;
-        while reply == Reply::Refused(Refusal::UnknownBatch) && self.refused_takes_count < 2 {
-            self.refused_takes_count += 1;
-            reply = self.take("").await?;
-            // A refused request also freezes the batch, but ends its lease.
-            if let Reply::Batch(batch) = &reply
-                && receipts::age_at_lease(batch) <= started.elapsed()
-            {
-                self.unwritten = Some(batch.number);
-            }
-        }
+        let reply = self.take(&error).await?;
         self.error = None;
         let batch = match reply {
             Reply::Batch(batch) => batch,
@@ -265,12 +256,12 @@ impl<S: TransactionalSink> BucketWorker<S> {
     /// Gets or renews the lease, and reports an error unless it is empty.
     async fn take(&self, error: &str) -> Result<Reply, BucketError> {
         let (worker, lease_ms, rows_max) = (self.id, self.shared.lease_ms, self.shared.rows_max);
-        let take = match self.refused_takes_count {
-            0 => Request::Take { worker, lease_ms, rows_max, bytes_max: u32::MAX, error }.into(),
-            1 => RequestV2::Take { worker, lease_ms, rows_max, error },
-            2.. => RequestV2::TakeV5 { worker, lease_ms, rows_max, error },
-        };
-        self.request(take).await
+        match self.request(RequestV2::TakeV5 { worker, lease_ms, rows_max, error }).await {
+            Err(BucketError::Cluster(error)) if needs_upgrade(&error) => {
+                Err(BucketError::OldCluster(error))
+            }
+            result => result,
+        }
     }
 
     /// Logs a problem that no repetition solves, and records it for `hoard queues`.

@@ -109,8 +109,7 @@ impl<K> Field<K> {
     /// # let _ = today;
     /// ```
     ///
-    /// It needs cluster version 5, and waits in the queue for a worker that knows it. Upgrade all readers first: a library of
-    /// 0.1.3 cannot read such a pending row. Your own `TransactionalSink` reads the values from `Changes::complete`.
+    /// It needs cluster version 5. Your own `TransactionalSink` reads the values from `Changes::complete`.
     #[must_use]
     pub fn or_insert<C: AsRef<str>, V: Into<Value>>(
         self,

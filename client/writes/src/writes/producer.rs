@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use super::WriteError;
 use crate::Transport;
+use crate::transport::needs_upgrade;
 
 /// Pause between attempts: shorter than the election of a leader.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -304,7 +305,7 @@ enum Failure {
     /// Not applied. Another attempt fails, too.
     #[error("{0}")]
     Refused(String),
-    /// Not applied: the node cannot decode the request (`ERR`), or must not log it yet (`UPGRADE`).
+    /// Not applied: see [`needs_upgrade`].
     #[error("{0}")]
     NotUnderstood(String),
     /// Not sent: the bucket has no space for another producer.
@@ -320,9 +321,7 @@ impl From<Error> for Failure {
         let message = error.to_string();
         match error {
             Error::NotDone(_) => Self::NotDone(message),
-            Error::Refused { code, .. } if code == "UPGRADE" || code == "ERR" => {
-                Self::NotUnderstood(message)
-            }
+            _ if needs_upgrade(&error) => Self::NotUnderstood(message),
             Error::Refused { .. } | Error::WrongServer(_) => Self::Refused(message),
             // `BadReply` and errors of later versions.
             _ => Self::InDoubt(message),

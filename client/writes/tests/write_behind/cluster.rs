@@ -29,11 +29,11 @@ struct Buckets {
     start: Instant,
     /// Applied requests that add operations.
     writes_count: u64,
-    /// Error code for requests that need cluster version 2.
-    version_2_error: Option<&'static str>,
+    /// Error code for requests that need cluster version 5.
+    version_5_error: Option<&'static str>,
 }
 
-type Fault = Box<dyn FnMut(&Request<'_>) -> Delivery + Send>;
+type Fault = Box<dyn FnMut(&RequestV2<'_>) -> Delivery + Send>;
 
 /// The effect of the network on a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl Cluster {
             bytes_max: 256 << 10,
             start: Instant::now(),
             writes_count: 0,
-            version_2_error: None,
+            version_5_error: None,
         };
         Self { buckets: Arc::new(Mutex::new(buckets)), fault: no_fault(), may_query: true }
     }
@@ -69,7 +69,7 @@ impl Cluster {
         Self { buckets: Arc::clone(&self.buckets), fault: no_fault(), may_query: true }
     }
 
-    pub(crate) fn set_fault(&self, fault: impl FnMut(&Request<'_>) -> Delivery + Send + 'static) {
+    pub(crate) fn set_fault(&self, fault: impl FnMut(&RequestV2<'_>) -> Delivery + Send + 'static) {
         *self.fault.lock() = Box::new(fault);
     }
 
@@ -77,8 +77,12 @@ impl Cluster {
         self.buckets.lock().bytes_max = bytes_max;
     }
 
-    pub(crate) fn refuse_version_2(&self, code: &'static str) {
-        self.buckets.lock().version_2_error = Some(code);
+    pub(crate) fn refuse_version_5(&self, code: &'static str) {
+        self.buckets.lock().version_5_error = Some(code);
+    }
+
+    pub(crate) fn upgrade(&self) {
+        self.buckets.lock().version_5_error = None;
     }
 
     /// Loses all replicas.
@@ -157,17 +161,14 @@ impl Transport for Cluster {
         bucket: &'a str,
         request: &'a [u8],
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
-        if let Some(code) = self.buckets.lock().version_2_error
-            && RequestV2::needs_version_2(request)
+        if let Some(code) = self.buckets.lock().version_5_error
+            && RequestV2::needs_version_5(request)
         {
             let error = Error::Refused { code: code.to_owned(), text: "not yet".to_owned() };
             return ready(Err(error)).boxed();
         }
         let request = RequestV2::decode(request).expect("encoded by the library");
-        let delivery = match &request {
-            RequestV2::V1(request) => (self.fault.lock())(request),
-            _ => Delivery::Done,
-        };
+        let delivery = (self.fault.lock())(&request);
         let lost = || Err(Error::InDoubt("connection lost".to_owned()));
         let reply = match delivery {
             Delivery::NotSent => Err(Error::NotDone("not connected".to_owned())),

@@ -14,6 +14,7 @@ mod merge;
 mod metrics;
 mod migrations;
 mod mysql;
+mod old_clusters;
 mod options;
 mod receipts;
 mod round_trips;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use scatterhoard_pending::{Request, WorkerId};
+use scatterhoard_pending::{Request, RequestV2, WorkerId};
 use scatterhoard_writes::{Counter, SqlSink, WaitError, Worker, WorkerReport, Writes};
 use tokio::time::{Instant, sleep};
 
@@ -135,7 +135,7 @@ async fn a_committed_batch_whose_receipt_is_gone_is_not_repeated_silently() {
             app.run("UPDATE posts SET likes = 0").await;
             like(&app.writes).await;
             app.cluster.set_fault(|request| match request {
-                Request::Confirm { .. } => Delivery::NotSent,
+                RequestV2::V1(Request::Confirm { .. }) => Delivery::NotSent,
                 _ => Delivery::Done,
             });
             let worker = app.worker(&app.sink, &["posts"]).start();
@@ -152,7 +152,7 @@ async fn a_committed_batch_whose_receipt_is_gone_is_not_repeated_silently() {
 }
 
 #[tokio::test]
-async fn a_first_batch_that_needs_a_newer_request_is_no_repetition() {
+async fn a_first_batch_with_initial_values_is_no_repetition() {
     let app = Application::sqlite(POSTS).await;
     let likes = Counter::new("posts", "likes").row("id", 2).or_insert([("likes", 0)]);
     app.writes.add(likes, 1).await.expect("accepted");

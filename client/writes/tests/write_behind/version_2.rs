@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use scatterhoard_client::ids::Id;
 use scatterhoard_pending::{Refusal, Reply, Request, WorkerId};
-use scatterhoard_writes::{Counter, Row, Statement, Value, Worker, WriteError, Writes};
+use scatterhoard_writes::{Counter, Row, Statement, Value, Worker, Writes};
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::Cluster;
@@ -46,25 +46,6 @@ async fn a_multiplication_is_written_by_a_new_worker_while_an_old_one_is_running
         written = writes.wait_until_written(soon()) => written.unwrap(),
     }
     assert_eq!(database.number(&post(), "likes"), 5);
-}
-
-#[tokio::test(start_paused = true)]
-async fn before_an_upgrade_only_the_multiplication_of_a_shared_request_fails() {
-    // A node that waits for the others, and a node of an earlier release.
-    for code in ["UPGRADE", "ERR"] {
-        let (cluster, database) = (Cluster::new(), Database::default());
-        cluster.refuse_version_2(code);
-        let writes = Writes::builder(cluster.clone()).build();
-        let likes = || Counter::new("posts", "likes").row("id", 17);
-        database.insert(post());
-        let (set, mul, add) =
-            tokio::join!(writes.set(likes(), 5), writes.mul(likes(), 2), writes.add(likes(), 1));
-        assert_eq!((set, add), (Ok(()), Ok(())));
-        assert_eq!(mul, Err(WriteError::NeedsUpgrade(format!("{code} not yet"))));
-        let worker = Worker::builder(&writes, database.clone()).table("posts").start();
-        assert_eq!(worker.flush_and_shutdown(soon()).await.unwrap().failures, 0);
-        assert_eq!(database.number(&post(), "likes"), 6);
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use scatterhoard_pending::{Reply, Request, Row, WorkerId};
+use scatterhoard_pending::{Reply, Request, RequestV2, Row, WorkerId};
 use scatterhoard_writes::{Counter, SinkError, Statement, Value, Worker, Writes};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -54,7 +54,7 @@ async fn a_batch_is_written_once_if_the_worker_is_killed_before_the_confirmation
     let (cluster, database) = posts_with_likes().await;
     let killed = cluster.for_process();
     killed.set_fault(|request| match request {
-        Request::Confirm { .. } => Delivery::Never,
+        RequestV2::V1(Request::Confirm { .. }) => Delivery::Never,
         _ => Delivery::Done,
     });
     let first = start(&killed, &database);
@@ -163,15 +163,15 @@ async fn a_delayed_rejection_does_not_affect_a_row_that_was_written_meanwhile() 
     let (delayed_to, bucket) = (cluster.clone(), post(17).bucket());
     let mut delayed = None;
     network.set_fault(move |request| match request {
-        Request::Reject { token, number, .. } => {
+        RequestV2::V1(Request::Reject { token, number, .. }) => {
             let (token, number) = (*token, *number);
             delayed = Some(Request::Reject { token, number, row: post(17), error: "" });
             // From now on, the database accepts the row.
             valid.insert(post(17));
             Delivery::RequestLost
         }
-        Request::Release { .. } => Delivery::RequestLost,
-        Request::Confirm { .. } => {
+        RequestV2::V1(Request::Release { .. }) => Delivery::RequestLost,
+        RequestV2::V1(Request::Confirm { .. }) => {
             if let Some(reject) = delayed.take() {
                 delayed_to.apply(&format!("default:{}", bucket.number()), reject);
             }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use scatterhoard_pending::{PRODUCER_IDLE_MS, Request, Row};
+use scatterhoard_pending::{PRODUCER_IDLE_MS, Request, RequestV2, Row};
 use scatterhoard_writes::{Counter, List, Value, Worker, WriteError, Writes};
 use tokio::time::{Instant, advance, timeout};
 
@@ -99,7 +99,7 @@ async fn acknowledged_writes_are_counted_once_on_a_bad_network() {
 async fn a_producer_that_was_removed_registers_again() {
     let (cluster, (registered, registrations)) = (Cluster::new(), std::sync::mpsc::channel());
     cluster.set_fault(move |request| {
-        if matches!(request, Request::Register) {
+        if matches!(request, RequestV2::V1(Request::Register)) {
             registered.send(()).expect("the test is running");
         }
         Delivery::Done
@@ -177,7 +177,7 @@ async fn a_producer_continues_after_its_task_died() {
     let like = || writes.add(Counter::new("posts", "likes").row("id", 17), 1);
     like().await.expect("accepted");
     let buckets = cluster.for_process();
-    cluster.set_fault(move |request: &Request<'_>| {
+    cluster.set_fault(move |request: &RequestV2<'_>| {
         buckets.apply(&format!("default:{}", post(17).bucket().number()), request.clone());
         panic!("a panic for the test");
     });

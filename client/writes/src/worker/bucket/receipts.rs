@@ -9,7 +9,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use scatterhoard_pending::{Answer, Batch, BatchNumber, POSSIBLY_WRITTEN, Query, Row, WorkerToken};
 use tracing::info;
@@ -26,12 +25,6 @@ pub(super) const FOREIGN_RECEIPT: &str = "another cluster or database uses the s
 
 const MISSING_RECEIPT: &str = "their batch was begun before, and its bucket has no receipt; \
     unless this is its first batch, scatterhoard_batches was dropped or emptied";
-
-/// The least time between the freezing of a batch and the start of its lease.
-pub(super) fn age_at_lease(batch: &Batch) -> Duration {
-    Duration::from_millis(batch.token.0.saturating_sub(batch.number.0) >> SEQUENCE_BITS)
-        .saturating_sub(Duration::from_millis(1))
-}
 
 impl<S: TransactionalSink> BucketWorker<S> {
     /// Checks the receipt of a bucket without a batch, if that is due.
