@@ -85,9 +85,6 @@ mod tests;
 pub use key_guard::KeyGuard;
 use negative_cache::NegativeCache;
 
-#[doc(hidden)]
-pub use crate::deprecated::bloom::*;
-
 /// Marker items of a sealed filter.
 const SEAL_ITEMS: [&[u8]; 8] = [
     b"scatterhoard:sealed:0",

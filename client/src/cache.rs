@@ -114,9 +114,6 @@ use levels::Levels;
 use refresh_ahead::RefreshRegistry;
 use single_flight::SingleFlight;
 
-#[doc(hidden)]
-pub use crate::deprecated::cache::*;
-
 /// Cache of values by key, in the configured levels. Cheap to clone: all clones share one cache.
 ///
 /// See the [module](self) for its guarantees.

@@ -48,7 +48,7 @@ impl Cluster {
         config: Config,
         handler: Option<Arc<dyn TrackingHandler>>,
     ) -> Result<Self, Error> {
-        let config = config.with_deprecated_timeouts().without_urls()?;
+        let config = config.without_urls()?;
         #[cfg(feature = "tls")]
         let config = config.with_tls_connector()?;
         let router = Arc::new(Router::new(config, handler));

@@ -71,9 +71,6 @@ pub use json::Json;
 pub use message_pack::MessagePack;
 pub use raw::Raw;
 
-#[doc(hidden)]
-pub use crate::deprecated::codec::*;
-
 /// An encoding of values of one type.
 ///
 /// ```

@@ -52,20 +52,10 @@ pub struct Config {
     pub prefer_leader: bool,
     /// Opens connections.
     pub connector: Arc<dyn Connector>,
-    #[doc(hidden)]
-    #[deprecated = "use `request_timeout`"]
-    pub patience: Duration,
-    #[doc(hidden)]
-    #[deprecated = "use `read_timeout`"]
-    pub read_patience: Duration,
-    #[doc(hidden)]
-    #[deprecated = "use `connect_timeout`"]
-    pub connect_patience: Duration,
 }
 
 impl Config {
     /// Creates settings for a cluster with nodes at these addresses.
-    #[expect(deprecated, reason = "all fields need a value")]
     pub fn new(addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self {
             addresses: addresses.into_iter().map(Into::into).collect(),
@@ -80,9 +70,6 @@ impl Config {
             map_max_age: Duration::from_secs(30),
             prefer_leader: false,
             connector: Arc::new(Tcp),
-            patience: Duration::from_secs(5),
-            read_patience: Duration::from_millis(1500),
-            connect_patience: Duration::from_secs(1),
         }
     }
 

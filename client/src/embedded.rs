@@ -79,7 +79,7 @@ impl EmbeddedNode {
         Self::start_unchecked(node, client).await
     }
 
-    /// As [`Self::launch`], with the settings of release 0.1.1. Does not check the bounds that their flags have.
+    /// As [`Self::launch`], with the settings in a [`NodeConfig`]. Does not check the bounds that their flags have.
     ///
     /// # Errors
     /// See [`EmbeddedNodeError`].

@@ -21,7 +21,7 @@ pub enum Error {
         text: String,
     },
     /// The server does not support this operation. The request was not executed.
-    /// When connecting: the server is Redis instead of Scatterhoard, or the reverse, or it is too old for caches.
+    /// When connecting: the server is Redis instead of Scatterhoard, or the reverse.
     #[error("wrong server: {0}")]
     WrongServer(String),
     /// The reply does not match the command. A write was executed.

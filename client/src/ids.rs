@@ -46,7 +46,6 @@
 //! **After a partition was recovered** from the loss of its majority, a key may have an older value, which shows a
 //! worker id as free while it is in use. So the first generator that takes a worker id from this partition waits in
 //! the same way. It stores the end of the wait in the key `ids:NAME:recovery:NUMBER`, for all later generators.
-//! The any-key port of a node of release 0.1.1 or earlier does not report recoveries.
 //! A partition that was split or merged from a recovered one counts as recovered, too.
 //!
 //! Redis and Valkey also work as a store; there, a failover that loses an acknowledged write can assign a
@@ -77,9 +76,6 @@ pub use layout::{Id, IdEpoch, IdParts, WorkerId};
 use layout::Millis;
 use lease::{HeldWorkerId, Renewed, WorkerIdLease};
 use sequence::{Next, Sequence};
-
-#[doc(hidden)]
-pub use crate::deprecated::ids::*;
 
 /// Minimum and maximum duration of a lease.
 const LEASE_BOUNDS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(24 * 3600)];

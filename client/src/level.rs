@@ -28,9 +28,6 @@ pub use hoard::HoardLevel;
 pub use near::{Cached, CachedCopy, CachedRef, NearLevel};
 pub use waiters::LoadWaiters;
 
-#[doc(hidden)]
-pub use crate::deprecated::level::*;
-
 /// Storage shared by several processes: a Scatterhoard cluster, any server with the Redis protocol, or your
 /// own.
 ///
@@ -151,8 +148,6 @@ pub trait ClusterLevel: Send + Sync + 'static {
 
     /// Subscribes to invalidations from now on, for values that are computed from several keys.
     fn changes(&self) -> broadcast::Receiver<Invalidation>;
-
-    cluster_level_methods!();
 }
 
 /// Conversion into a cluster level: by value, or shared.

@@ -46,31 +46,6 @@
 //!
 //! The minimum supported Rust version is the `rust-version` of the manifest; it is
 //! raised only with a new minor version. Public types follow semantic versioning.
-//!
-//! # Upgrading
-//!
-//! `docs/operate/upgrading.md` has the changes since release 0.1.0. The names of the *early* 0.1.0 (commit e9a73d1)
-//! still exist as deprecated aliases, but its programs need these changes:
-//!
-//! - `get_or_load`, `get_or_load_many` and `get_or_load_refreshed` take no options. Add `_with` to the name, or remove
-//!   the argument `Load::new()`.
-//! - `level::RedisLevel` and `level::redis` are in the crate `scatterhoard-client-redis`.
-//! - `codec::Json`, `codec::Bincode`, `near::Quick`, `stats::Metrics` and `near::suite` need their features. Do not set
-//!   `default-features = false`.
-//! - `Builder::near_bytes` needs `Serialize`. Use `near_bytes_by` for other values.
-//! - `MessagePack` needs the bound `V: 'static` in generic code.
-//! - In patterns, `LoadError::Spared`, `Event::Missed` and `Valid::Marked` are now `Rejected`, `Lagged` and
-//!   `Validated`.
-//! - `Event::Here` and `Event::Elsewhere` are now `Event::Local` and `Event::Remote`.
-//! - The field `mark` of `Look` and `Answers` is now `validator`.
-//! - The fields `when` and `lives` of `SetOptions` are now `condition` and `ttl`.
-//! - `stats::Counts`, `NodeConfig` and `Environment` have more fields. End a list of them with `..Counts::default()`,
-//!   `..NodeConfig::default()` or `..Environment::system()`, and a pattern with `..`.
-//! - A node on a public address needs a password and a secret, or `protected_mode: false`. A `match` on `StartError`
-//!   needs the arm `_`.
-//! - Implementations of `ClusterLevel` must rename `look` and `look_many` to `lookup` and `lookup_many`.
-//! - Implementations of `NearLevel` must rename `look`, `keep`, `remove_this`, `holds` and `tell_evictions` to `get`,
-//!   `insert`, `remove_if_same`, `usage` and `on_eviction`. Rename all five: a cache never calls `tell_evictions`.
 
 mod background;
 #[cfg(feature = "cache")]
@@ -85,7 +60,6 @@ pub mod codec;
 mod command;
 mod config;
 mod connector;
-mod deprecated;
 #[cfg(feature = "embedded")]
 pub mod embedded;
 mod error;
@@ -110,9 +84,6 @@ pub use cluster::{Cluster, tracking};
 pub use command::{Command, Effect, SetCondition, SetOptions, Ttl};
 pub use config::Config;
 pub use connector::{Connector, Stream, Tcp};
-#[cfg(feature = "embedded")]
-#[doc(hidden)]
-pub use deprecated::peer;
 pub use error::Error;
 #[cfg(feature = "cache")]
 pub use level::{HoardLevel, LevelConfig};

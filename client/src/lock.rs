@@ -95,9 +95,6 @@ use decide::{Decision, Heartbeats, Request, WAITER_LEASE};
 use keepalive::{KeepAlive, LockKey, LockState, RETRY_DELAY, usable_lease};
 use state::LockQueue;
 
-#[doc(hidden)]
-pub use crate::deprecated::lock::*;
-
 /// Minimum lease: several round trips.
 pub const LEASE_MIN: Duration = Duration::from_millis(100);
 

@@ -12,9 +12,6 @@ use tokio::time::Instant;
 
 use crate::{Cluster, Command, Error, Value};
 
-#[doc(hidden)]
-pub use crate::deprecated::register::*;
-
 #[cfg(test)]
 pub(crate) mod sim;
 
@@ -184,12 +181,9 @@ impl ClusterRegister {
         let slot = Slot::for_key(key);
         for _ in 0..PROBES_COUNT_MAX {
             let probe = Command { slot: Some(slot), ..Command::read("HOARD.PROBE") };
-            let partitions = match self.cluster.run(probe).await {
-                Ok(Value::Array(partitions)) => partitions,
-                Ok(other) => return Err(other.unexpected("partitions")),
-                // The any-key port of an earlier release has no probes.
-                Err(Error::Refused { code, .. }) if code == "ERR" => return Ok(None),
-                Err(error) => return Err(error),
+            let partitions = match self.cluster.run(probe).await? {
+                Value::Array(partitions) => partitions,
+                other => return Err(other.unexpected("partitions")),
             };
             if let Some((first, generation)) = partitions.iter().find_map(|it| leads(it, slot)) {
                 let recovery = u64::from(generation) * RECOVERY_SLOTS + u64::from(first);

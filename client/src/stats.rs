@@ -60,9 +60,6 @@ mod table;
 pub use metrics::Metrics;
 pub use table::LogTable;
 
-#[doc(hidden)]
-pub use crate::deprecated::stats::*;
-
 /// Counters of one cache.
 pub struct Stats {
     cache: Arc<str>,

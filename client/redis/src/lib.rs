@@ -128,7 +128,7 @@ impl RedisLevel {
     /// a Scatterhoard node.
     pub async fn connect(config: impl Into<LevelConfig>) -> Result<Self, Error> {
         let config = config.into();
-        let max_staleness = config.effective_max_staleness();
+        let max_staleness = config.max_staleness;
         let server = Arc::new(Server::connect(config.connections, max_staleness).await?);
         check_server(&server.cluster).await?;
         let probed_server = Arc::clone(&server);
@@ -152,12 +152,7 @@ impl RedisLevel {
 /// # Errors
 /// [`Error::WrongServer`]. No error if no server answers now: one of them did a moment ago.
 async fn check_server(cluster: &Cluster) -> Result<(), Error> {
-    let is_scatterhoard = match cluster.run(Command::read("HOARD.PROBE")).await {
-        Ok(_) => true,
-        Err(Error::Refused { text, .. }) => text.contains("any-key port"),
-        Err(_) => false,
-    };
-    if is_scatterhoard {
+    if cluster.run(Command::read("HOARD.PROBE")).await.is_ok() {
         let reason = "this is a Scatterhoard node; use HoardLevel, which needs no scripts";
         return Err(Error::WrongServer(reason.to_owned()));
     }

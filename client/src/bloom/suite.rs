@@ -18,10 +18,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{BloomGuard, FilterBackend};
 
-#[cfg(feature = "suite")]
-#[doc(hidden)]
-pub use crate::deprecated::bloom_suite::*;
-
 /// Maximum time to wait for an expected state.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -25,7 +25,7 @@ use super::unstorable::UnstorableKeys;
 use super::verify::{Equality, Verifier};
 use super::{Cache, Key, memory_size};
 use crate::background::OwnedTask;
-use crate::bloom::{BloomGuard, FilterBackend, KeyGuard};
+use crate::bloom::{FilterBackend, KeyGuard};
 use crate::codec::ValueFormat;
 use crate::level::near::{Moka, ThreadCached, Usage};
 use crate::level::{IntoClusterLevel, NearLevel};
@@ -191,16 +191,6 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
     #[must_use]
     pub fn key_guard<L: FilterBackend>(mut self, guard: KeyGuard<K, L>) -> Self {
         self.filter = Some(Arc::new(guard.guard));
-        self
-    }
-
-    /// As [`Self::key_guard`]. The items of the filter must be keys as written by [`Key::name`]: `17`, `ada`.
-    #[deprecated(
-        note = "use `key_guard`: with any other encoding of a key, existing values load as `None`"
-    )]
-    #[must_use]
-    pub fn bloom_guard<L: FilterBackend>(mut self, guard: BloomGuard<L>) -> Self {
-        self.filter = Some(Arc::new(guard));
         self
     }
 

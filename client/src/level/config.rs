@@ -26,9 +26,6 @@ pub struct LevelConfig {
     /// values are in use, each node is probed four times in this period, so a shorter one costs more
     /// requests; use several round-trip times. From 4 ms to one hour; default: 200 ms.
     pub max_staleness: Duration,
-    #[doc(hidden)]
-    #[deprecated = "use `max_staleness`"]
-    pub bound: Duration,
 }
 
 impl LevelConfig {
@@ -47,10 +44,8 @@ impl LevelConfig {
 }
 
 impl From<Config> for LevelConfig {
-    #[expect(deprecated, reason = "all fields need a value")]
     fn from(connections: Config) -> Self {
-        let max_staleness = Duration::from_millis(200);
-        Self { connections, max_staleness, bound: max_staleness }
+        Self { connections, max_staleness: Duration::from_millis(200) }
     }
 }
 

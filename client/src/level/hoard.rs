@@ -100,11 +100,10 @@ impl HoardLevel {
     /// [`LevelConfig`] for other arguments.
     ///
     /// # Errors
-    /// As [`Cluster::connect`]; and [`Error::WrongServer`] if the server is not a Scatterhoard node, or if
-    /// this is the any-key port of one that has no probes there yet.
+    /// As [`Cluster::connect`]; and [`Error::WrongServer`] if the server is not a Scatterhoard node.
     pub async fn connect(config: impl Into<LevelConfig>) -> Result<Self, Error> {
         let config = config.into();
-        let freshness = Arc::new(FreshnessMap::new(config.effective_max_staleness()));
+        let freshness = Arc::new(FreshnessMap::new(config.max_staleness));
         let waiters = Arc::new(LoadWaiters::new());
         let handler =
             PushHandler { freshness: Arc::clone(&freshness), waiters: Arc::clone(&waiters) };
@@ -130,12 +129,6 @@ impl HoardLevel {
 /// [`Error::WrongServer`]. No error if no node answers now: one of them did a moment ago.
 async fn check_server(cluster: &Cluster) -> Result<(), Error> {
     match cluster.run(probe_command()).await {
-        Err(Error::Refused { text, .. }) if text.contains("any-key port") => {
-            let reason = "this node is too old for a cache on its any-key port or in a database above 0; upgrade \
-                          the cluster, or use database 0 of the cluster port: by default 6379, and 7379 with \
-                          --standalone, where it has other keys than the any-key port";
-            Err(Error::WrongServer(format!("{reason} (reply: {text})")))
-        }
         Err(Error::Refused { code, text }) if code == "ERR" => {
             let reason = "not a Scatterhoard node; use RedisLevel (crate scatterhoard-client-redis) for Redis and Valkey";
             Err(Error::WrongServer(format!("{reason} (reply: {text})")))

@@ -35,9 +35,6 @@ pub use moka::Moka;
 pub use quick::Quick;
 pub use thread_cache::ThreadCached;
 
-#[doc(hidden)]
-pub use crate::deprecated::near::*;
-
 /// Store of decoded values, limited to a number of bytes. Thread-safe.
 ///
 /// It need not detect invalid values: the reader checks each value before it is served. It should evict the
@@ -72,8 +69,6 @@ pub trait NearLevel<K, V>: Send + Sync + 'static {
     fn on_eviction(&self, listener: EvictionListener<K>) {
         drop(listener);
     }
-
-    near_level_methods!();
 }
 
 /// Receives the key of each evicted value. It must not call the level, which may hold locks.

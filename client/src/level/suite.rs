@@ -42,9 +42,6 @@ use super::{
 };
 use crate::Clock;
 
-#[doc(hidden)]
-pub use crate::deprecated::level_suite::*;
-
 mod near_cache;
 mod storage;
 

@@ -5,7 +5,6 @@
 mod allocations;
 mod cache;
 mod codec;
-mod deprecated;
 mod memory;
 mod near;
 mod redis_register;

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use scatterhoard_client::embedded::{EmbeddedNode, NodeConfig, NodeOptions, Policy};
+use scatterhoard_client::embedded::{
+    EmbeddedNode, EmbeddedNodeError, NodeConfig, NodeOptions, Policy,
+};
 use scatterhoard_client::{Cluster as Client, Command, Config, NodeAddr, TlsConfig};
 use scatterhoard_tests::process::certificates::Authority;
 use scatterhoard_tests::process::failover::slots_led_by;
@@ -149,17 +151,14 @@ fn an_embedded_node_uses_tls_only_for_other_nodes() {
 }
 
 #[test]
-#[expect(deprecated, reason = "the names of release e9a73d1")]
-fn a_peer_is_an_embedded_node() {
-    use scatterhoard_client::peer::{self, Peer, PeerError};
-
+fn a_node_does_not_start_on_ports_that_are_in_use() {
     let block = PortBlock::reserve();
-    let config: peer::NodeConfig = node_config(block.ports(0));
+    let config = node_config(block.ports(0));
     runtime().block_on(async {
-        let peer = Peer::start(config.clone()).await.expect("it starts");
+        let peer = EmbeddedNode::start(config.clone()).await.expect("it starts");
         peer.cluster().set("k", "v").await.expect("it is ready");
-        let second = Peer::start(config).await;
-        assert!(matches!(second, Err(PeerError::NotStarted(_))), "the ports are in use");
+        let second = EmbeddedNode::start(config).await;
+        assert!(matches!(second, Err(EmbeddedNodeError::NotStarted(_))), "the ports are in use");
         peer.leave(Duration::ZERO).await;
     });
 }

@@ -11,9 +11,6 @@ use std::thread;
 use super::{CachedCopy, NearLevel, Validity};
 use crate::level::MonotonicNanos;
 
-#[doc(hidden)]
-pub use crate::deprecated::near_suite::*;
-
 /// Value type of the tests: the version of its key.
 pub type Version = u64;
 
