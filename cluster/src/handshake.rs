@@ -12,7 +12,7 @@
 use std::io;
 
 use bytes::{Buf, BufMut};
-use scatterhoard_ring::{ClusterId, NodeId};
+use scatterhoard_ring::{ClusterId, LAST_RELEASE, NodeId};
 use scatterhoard_wire::field::{Field, Reader, Trailing, Writer};
 use scatterhoard_wire::layout;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -67,9 +67,9 @@ layout! {
         pub(crate) build: String as ShortText,
         /// Empty: not yet known.
         pub(crate) timers: String as ShortText,
-        /// One bit for each capability of the connection. Unknown bits are ignored; release 0.1.0 ignores all.
+        /// One bit for each capability of the connection. Unknown bits are ignored.
         pub(crate) offers: Option<u8> as Trailing,
-        /// Needs `offers` before it. Releases up to 0.1.4 ignore it.
+        /// Needs `offers` before it.
         pub(crate) cluster_name: Option<NameHash> as Trailing,
     }
 
@@ -129,17 +129,16 @@ pub(crate) async fn connect(
     let peer = Hello::decode(welcome)
         .ok_or_else(|| HandshakeError::RefusedLocally("malformed welcome".to_owned()))?;
     if let Some(reason) = rejection_reason(own, &peer) {
+        // An old release has accepted the hello. Without a failed proof, it would not know that a cluster expects it, and
+        // might create its own.
+        if peer.cluster.number() == 0 {
+            withhold_proof(stream).await;
+        }
         return Err(HandshakeError::RefusedLocally(reason));
     }
     let statement = Statement::Handshake { hello: &hello, welcome };
     if !is_proof(*callee_proof, secret.filter(|_| own.has_secret), Role::Callee, statement) {
-        // An empty packet instead of our proof makes the callee reject the connection, so that it logs the
-        // reason, too.
-        let rejection = async {
-            write_packet(stream, &[]).await?;
-            read_response(stream).await
-        };
-        let _ignored = rejection.await;
+        withhold_proof(stream).await;
         let reasons: Vec<_> =
             [SECRETS_DIFFER].into_iter().chain(secret.and_then(Secret::warning)).collect();
         return Err(HandshakeError::RefusedLocally(reasons.join("; ")));
@@ -152,6 +151,13 @@ pub(crate) async fn connect(
     write_packet(stream, &proof(secret, Role::Caller, statement)).await?;
     read_response(stream).await?;
     Ok(peer)
+}
+
+/// Sends an empty packet instead of the caller's proof, so that the callee rejects the connection, too.
+async fn withhold_proof(stream: &mut BoxStream) {
+    if write_packet(stream, &[]).await.is_ok() {
+        let _rejection = read_response(stream).await;
+    }
 }
 
 /// Callee's side. Returns the data of the caller and the connection class.
@@ -243,6 +249,13 @@ fn rejection_reason(caller: &Hello, callee: &Hello) -> Option<String> {
     if names_differ(caller.cluster_name, callee.cluster_name) {
         return Some(NAMES_DIFFER.to_owned());
     }
+    for (old, new) in [(&caller.build, &callee.build), (&callee.build, &caller.build)] {
+        if skips_last_release(old, new) {
+            return Some(format!(
+                "release {old} cannot run beside {new}: upgrade all nodes to {LAST_RELEASE} first, and run `hoard upgrade`"
+            ));
+        }
+    }
     match (caller.has_secret, callee.has_secret) {
         (true, true) | (false, false) => {}
         (true, false) => {
@@ -260,6 +273,15 @@ fn rejection_reason(caller: &Hello, callee: &Hello) -> Option<String> {
     }
     let unnamed = [caller, callee].into_iter().any(|end| end.node.number() == 0);
     unnamed.then(|| "node id missing".to_owned())
+}
+
+/// Returns true if `old` is a release before [`LAST_RELEASE`], and `new` one after it.
+fn skips_last_release(old: &str, new: &str) -> bool {
+    let numbers = |release: &str| -> Option<Vec<u32>> {
+        release.split('.').map(|number| number.parse().ok()).collect()
+    };
+    let [old, last, new] = [old, LAST_RELEASE, new].map(numbers);
+    old.is_some() && old < last && last < new
 }
 
 /// The format of a text of up to [`TEXT_BYTES_MAX`], after its length in one byte.
@@ -415,6 +437,26 @@ mod tests {
         let fast = Hello { timers: "100/300".to_owned(), ..b.clone() };
         let text = rejection(connect_nodes((&slow, None), 2, (&fast, None)).await);
         assert!(text.contains("timers differ: the caller's are 250/750"), "{text}");
+    }
+
+    #[tokio::test]
+    async fn a_release_before_the_last_one_is_rejected_in_both_directions() {
+        for (other, is_accepted) in [
+            ("0.1.0", false),
+            ("0.1.4", false),
+            (LAST_RELEASE, true),
+            ("0.1.10", true),
+            ("1.0.0", true),
+        ] {
+            let own = Hello { build: env!("CARGO_PKG_VERSION").to_owned(), ..hello_of(5, 1) };
+            let peer = Hello { build: other.to_owned(), ..hello_of(5, 2) };
+            for (caller, callee) in [(&own, &peer), (&peer, &own)] {
+                let (result, _) = connect_nodes((caller, None), 0, (callee, None)).await;
+                assert_eq!(result.is_ok(), is_accepted, "{other}: {result:?}");
+                let advice = format!("upgrade all nodes to {LAST_RELEASE} first");
+                assert!(result.err().is_none_or(|it| it.contains(other) && it.contains(&advice)));
+            }
+        }
     }
 
     #[tokio::test]

@@ -35,7 +35,7 @@ pub struct Identity {
     pub node: NodeId,
     /// The cluster's secret, if it has one.
     pub secret: Option<Secret>,
-    /// Version of the program, for the texts of rejections. Cut to 64 bytes.
+    /// Release of the program. Peers whose releases are too far apart do not connect. Cut to 64 bytes.
     pub build: String,
 }
 

@@ -78,7 +78,7 @@ use crate::server::commands::{conf_edits, key_move, serve_at_once};
 use crate::server::connection::session;
 use crate::server::context::ServerContext;
 use crate::server::watch_users;
-use crate::shared::{Shared, VERSION};
+use crate::shared::Shared;
 use crate::start_error::StartError;
 use crate::storage::{Disk, FileError, Storage, SystemDisk};
 use crate::tls::Tls;
@@ -611,7 +611,7 @@ fn identity_of(config: &Config, node: NodeId) -> Identity {
         cluster: scatterhoard_ring::ClusterId::new(0),
         node,
         secret: config.secret.clone(),
-        build: VERSION.to_owned(),
+        build: config.release.to_owned(),
     }
 }
 

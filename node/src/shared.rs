@@ -78,9 +78,9 @@ impl Shared {
 
     /// The program of this node, for the cluster map.
     pub(crate) fn build(&self) -> Build<'static> {
-        let Config { cluster_version_max, auto_upgrade_after, weight, .. } = self.config;
+        let Config { release, cluster_version_max, auto_upgrade_after, weight, .. } = self.config;
         Build {
-            release: VERSION,
+            release,
             version_max: cluster_version_max.min(ClusterVersion::LATEST),
             is_manual: auto_upgrade_after.is_none(),
             weight,

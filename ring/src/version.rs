@@ -16,13 +16,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ChangeError, ClusterMap, Member, Weight};
 
+/// The last release. Nodes of earlier ones are refused, so their clusters are upgraded through it.
+pub const LAST_RELEASE: &str = "0.1.5";
+
 /// A version of everything that nodes exchange. Independent of the number of a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClusterVersion(u16);
 
 impl ClusterVersion {
-    /// The version of release 0.1.0. Every release supports it.
+    /// The version of release 0.1.0. It occurs only in the log of a controller that was upgraded since.
     pub const FIRST: Self = Self(1);
+
+    /// The lowest version at which this release runs: the first one with data folders.
+    pub const OLDEST: Self = Self(2);
 
     /// The highest version of this release. Versions 1 to 6 are released and final, so a new [`Feature`] belongs to this one.
     pub const LATEST: Self = Self(7);

@@ -563,6 +563,9 @@ declare_settings! {
 
     // The place for new settings. Programs set them with `NodeOptions`.
     later {
+        /// The release that this node states to its peers. Only simulations change it.
+        #[doc(hidden)]
+        release: &'static str = env!("CARGO_PKG_VERSION"),
         /// The files of Redis that saves write.
         #[doc(hidden)]
         redis_paths: Option<RedisPaths> = None,

@@ -1,12 +1,11 @@
 //! A node that is refused names the reason, and never creates a cluster of its own.
 
+mod old_releases;
+
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
-use scatterhoard_tests::process::{
-    Cluster, hoard_path, http_get, release_path, sleep_for, wait_until,
-};
+use scatterhoard_tests::process::{Cluster, http_get, release_path, sleep_for, wait_until};
 use serde_json::Value as Json;
 
 /// Timeout for a node on a busy machine to start and contact others.
@@ -38,22 +37,13 @@ fn a_wrong_secret_or_port_in_the_join_list_is_named_and_cannot_be_overruled() {
 
 #[test]
 fn a_node_without_a_list_notices_members_with_another_secret() {
-    notices_members_with_another_secret(hoard_path());
-}
-
-#[test]
-fn a_node_without_a_list_notices_members_from_5078941_with_another_secret() {
-    notices_members_with_another_secret(&release_path("5078941", "hoard"));
-}
-
-fn notices_members_with_another_secret(members: &Path) {
-    let mut cluster = Cluster::of_binary(members, 2, &[]);
+    let mut cluster = Cluster::new(2);
     let (right, wrong) = (secret_file(&cluster, "right"), secret_file(&cluster, "wrong"));
     (0..2).for_each(|node| cluster.kill(node));
     let first = cluster.ports(0).peer().to_string();
     cluster.set_flags(0, &["--secret-file", &right]);
     cluster.set_flags(1, &["--secret-file", &right, "--join", &first]);
-    (0..2).for_each(|node| cluster.start_binary(node, members));
+    (0..2).for_each(|node| cluster.start(node));
     wait_until("both are members", TIMEOUT, || cluster.members_count(1) == 2);
     cluster.wait_ready();
     let created = cluster.status(1)["cluster"].clone();

@@ -31,6 +31,7 @@ mod memory;
 mod message_counts;
 mod near;
 mod near_hits;
+mod old_releases;
 mod operator;
 mod overlap;
 mod pauses;

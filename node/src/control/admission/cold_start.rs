@@ -269,6 +269,11 @@ impl<'a> Restart<'a> {
         match controller::advance(core, &collection, decision, make).await {
             Ok(Some(map)) => self.start(map, &others().map(|(addr, _)| addr).collect()).await,
             Ok(None) => Ok(Round::Waiting(reason)),
+            Err(obstacle)
+                if let Some((addr, refusal)) = collection.answers.refusals.first_key_value() =>
+            {
+                Ok(Round::Waiting(format!("refused by {addr}: {refusal}. The cluster {obstacle}")))
+            }
             Err(obstacle) if !core.discovery.address.may_contact_members(&core.shared) => {
                 Ok(Round::Waiting(format!(
                     "its data folder is at a new address. If its cluster still runs, add a member to --join. Otherwise the cluster {obstacle}"

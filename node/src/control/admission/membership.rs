@@ -18,8 +18,9 @@ use scatterhoard_cluster::{
 };
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_ring::{
-    ClusterId, ClusterMap, ClusterSettings, DatabaseSettings, Epoch, Feature, Generation,
-    InvariantError, Member, MemberState, NodeId, PartitionCount, PersistenceMode,
+    ClusterId, ClusterMap, ClusterSettings, ClusterVersion, DatabaseSettings, Epoch, Feature,
+    Generation, InvariantError, LAST_RELEASE, Member, MemberState, NodeId, PartitionCount,
+    PersistenceMode,
 };
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -508,6 +509,7 @@ pub(crate) async fn join(
 /// Checks that this node can work with the settings of a cluster. Must precede the join request: a member that stops
 /// at once would get replicas, and count as a failed node.
 pub(super) fn check_settings(core: &ControlContext, map: &ClusterMap) -> Result<(), StartError> {
+    check_version(map.versions.active)?;
     let (config, settings) = (&core.shared.config, &map.settings);
     let version = Feature::DatabaseSettings.version();
     if !config.noeviction_databases.is_empty() && map.versions.required < version {
@@ -526,6 +528,16 @@ pub(super) fn check_settings(core: &ControlContext, map: &ClusterMap) -> Result<
         )));
     }
     Ok(())
+}
+
+fn check_version(active: ClusterVersion) -> Result<(), StartError> {
+    if active >= ClusterVersion::OLDEST {
+        return Ok(());
+    }
+    Err(StartError::Refused(format!(
+        "the cluster has version {active}, which this release does not support: upgrade all nodes to {LAST_RELEASE} \
+         first, and run `hoard upgrade`"
+    )))
 }
 
 /// Common steps after a node creates or joins a cluster: set the cluster id, start gossip, adopt the cluster
@@ -614,6 +626,16 @@ mod tests {
         let map = first_map(&config, ClusterId::new(1), ClusterSettings::default(), member, epoch);
         let map = map.unwrap();
         (map.partitioning.count, map.partitions.len(), map.partitioning.virtual_nodes)
+    }
+
+    #[test]
+    fn a_cluster_of_the_first_version_is_refused_with_the_way_to_upgrade() {
+        assert!(check_version(ClusterVersion::OLDEST).is_ok());
+        let refusal = check_version(ClusterVersion::FIRST).unwrap_err().to_string();
+        assert!(
+            refusal.contains(&format!("upgrade all nodes to {LAST_RELEASE} first")),
+            "{refusal}"
+        );
     }
 
     #[test]

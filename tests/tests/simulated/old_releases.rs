@@ -1,0 +1,90 @@
+//! Nodes of a release before the last one. The others refuse them, which counts as a cut link, and never as their end.
+
+use std::time::Duration;
+
+use scatterhoard_check::failure::Failure::{Durability, Liveness};
+use scatterhoard_node::{ClusterVersion, PersistenceMode};
+use scatterhoard_ring::LAST_RELEASE;
+use scatterhoard_sim::Cluster;
+
+const OLD: &str = "0.1.4";
+const CURRENT: &str = env!("CARGO_PKG_VERSION");
+const SECOND: Duration = Duration::from_secs(1);
+const MODES: [Option<PersistenceMode>; 2] = [None, Some(PersistenceMode::Always)];
+
+/// A cluster of three with these releases, and a key.
+fn cluster_of(releases: [&'static str; 3], mode: Option<PersistenceMode>, seed: u64) -> Cluster {
+    let builder =
+        Cluster::builder(3).version_max(ClusterVersion::new(5)).replace_after(30 * SECOND);
+    let mut cluster = match mode {
+        Some(mode) => builder.persistence(mode).build(seed),
+        None => builder.build(seed),
+    };
+    for (node, release) in (1..).zip([LAST_RELEASE; 3]).chain((1..).zip(releases)) {
+        install(&mut cluster, node, release);
+        cluster.wait_stable();
+    }
+    cluster.set("k", "v0").acked();
+    cluster
+}
+
+fn install(cluster: &mut Cluster, node: usize, release: &'static str) {
+    cluster.restart_with(node, |config| config.release = release);
+}
+
+#[test]
+fn a_node_that_skips_the_last_release_waits_and_can_return() {
+    for mode in MODES {
+        for (refused, members) in [(CURRENT, OLD), (OLD, CURRENT)] {
+            let mut cluster = cluster_of([members; 3], mode, 11_701);
+            install(&mut cluster, 3, refused);
+            // Longer than the others wait before they remove it.
+            cluster.wait(60 * SECOND);
+            let reasons = cluster.unready_reasons(3);
+            assert!(
+                reasons.contains(&format!("upgrade all nodes to {LAST_RELEASE} first")),
+                "{reasons}"
+            );
+            assert_eq!(cluster.send_once(1, "SET k v1"), "OK", "{Liveness} {mode:?}");
+            assert!(cluster.send_once(3, "GET k").starts_with('-'));
+            install(&mut cluster, 3, LAST_RELEASE);
+            cluster.wait_stable();
+            assert_eq!((cluster.cluster_ids().len(), cluster.generation_of("k")), (1, 1));
+            assert_eq!(cluster.send_once(3, "GET k"), "v1");
+        }
+    }
+}
+
+#[test]
+fn a_refused_member_is_never_taken_for_ended() {
+    let mut cluster = cluster_of([OLD, LAST_RELEASE, LAST_RELEASE], None, 11_702);
+    install(&mut cluster, 3, CURRENT);
+    cluster.wait(10 * SECOND);
+    // The second node leads, because only it reaches both others.
+    for node in 1..=3 {
+        assert_eq!(cluster.send_once(node, "SET k v1"), "OK", "{Liveness} n{node}");
+    }
+    // Only the old member survives with this write.
+    cluster.split(&[2], &[3]);
+    cluster.wait_until("the others write", |it| it.send_once(1, "SET k v2") == "OK");
+    install(&mut cluster, 2, CURRENT);
+    cluster.heal();
+    cluster.wait(90 * SECOND);
+    assert_eq!(cluster.generation_of("k"), 1, "{Durability} recovered without the old member");
+    install(&mut cluster, 2, LAST_RELEASE);
+    cluster.wait_until("the key is served", |it| !it.send_once(2, "GET k").starts_with('-'));
+    assert_eq!(cluster.send_once(2, "GET k"), "v2", "{Durability}");
+}
+
+#[test]
+fn folders_keep_all_writes_if_each_node_skips_the_last_release() {
+    let mut cluster = cluster_of([OLD; 3], Some(PersistenceMode::Always), 11_703);
+    install(&mut cluster, 3, CURRENT);
+    cluster.wait_until("the others write", |it| it.send_once(1, "SET k v1") == "OK");
+    for node in [2, 1] {
+        install(&mut cluster, node, CURRENT);
+        cluster.wait(40 * SECOND);
+    }
+    cluster.wait_stable();
+    assert_eq!(cluster.get("k"), Some("v1".to_owned()), "{Durability}");
+}
