@@ -98,7 +98,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
                 print_text(&format!("Redis server v={REDIS_VERSION} compatible: "));
             }
             let (release, commit) = (env!("CARGO_PKG_VERSION"), env!("HOARD_COMMIT"));
-            let (first, latest) = (ClusterVersion::FIRST, ClusterVersion::LATEST);
+            let (first, latest) = (ClusterVersion::OLDEST, ClusterVersion::LATEST);
             print_text(&format!(
                 "hoard {release} (commit {commit}, cluster versions {first} to {latest})\n"
             ));

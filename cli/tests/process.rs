@@ -31,7 +31,7 @@ fn help_and_version_are_printed() {
     assert_eq!(code, Some(0));
     let details = version.strip_prefix(hoard(&["--version"], &[]).1.trim_end()).unwrap();
     assert!(details.starts_with(" (commit "), "{version}");
-    assert!(details.ends_with(", cluster versions 1 to 6)\n"), "{version}");
+    assert!(details.ends_with(", cluster versions 2 to 7)\n"), "{version}");
     assert_eq!(
         hoard(&["version", "--redis"], &[]).1,
         format!("Redis server v=7.4.2 compatible: {version}")

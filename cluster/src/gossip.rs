@@ -21,7 +21,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{debug, info};
 
 use crate::failure_detector::FailureDetector;
-use crate::gossip_transport::{DATAGRAM_BYTES_MAX, Encryption, GossipTransport, Known};
+use crate::gossip_transport::{DATAGRAM_BYTES_MAX, GossipTransport, Known};
 use crate::gossip_tunnel::{ReplyPath, Tunnel, TunnelConfig, Tunneled, UdpLosses};
 use crate::node_meta::MetaKey;
 use crate::seal::Seal;
@@ -103,7 +103,7 @@ struct Published {
 }
 
 impl Gossip {
-    /// Starts gossip with the metadata of this node. It reads encrypted datagrams, but sends none.
+    /// Starts gossip with the metadata of this node. With a secret, its datagrams are encrypted.
     ///
     /// # Errors
     /// If the address cannot be bound.
@@ -112,24 +112,10 @@ impl Gossip {
         config: GossipConfig,
         node_meta: NodeMeta,
     ) -> io::Result<Self> {
-        Self::start_with_encryption(net, config, node_meta, || false).await
+        Self::start_with_tunnel(net, config, node_meta, None).await
     }
 
-    /// As [`Self::start`], but encrypts each datagram for which `is_allowed` returns true, if there is a secret.
-    /// Release 0.1.0 drops such datagrams.
-    ///
-    /// # Errors
-    /// If the address cannot be bound.
-    pub async fn start_with_encryption(
-        net: Arc<dyn Network>,
-        config: GossipConfig,
-        node_meta: NodeMeta,
-        is_allowed: impl Fn() -> bool + Send + Sync + 'static,
-    ) -> io::Result<Self> {
-        Self::start_with_tunnel(net, config, node_meta, is_allowed, None).await
-    }
-
-    /// As [`Self::start_with_encryption`]. With a tunnel, a node that answers on its peer connection counts as alive, and
+    /// As [`Self::start`]. With a tunnel, a node that answers on its peer connection counts as alive, and
     /// gossip uses that connection if UDP fails.
     ///
     /// # Errors
@@ -138,7 +124,6 @@ impl Gossip {
         net: Arc<dyn Network>,
         config: GossipConfig,
         node_meta: NodeMeta,
-        is_allowed: impl Fn() -> bool + Send + Sync + 'static,
         tunnel: Option<TunnelConfig>,
     ) -> io::Result<Self> {
         let datagrams = net.bind_udp(config.listen).await?;
@@ -154,16 +139,14 @@ impl Gossip {
             .map(|key| (key.name().to_owned(), node_meta.text(key)))
             .collect();
         let seal = Seal::new(config.secret.as_ref(), config.cluster);
-        let encryption = config.secret.is_some().then(|| Encryption {
-            encryptor: seal.encryptor(config.node, config.incarnation_ms),
-            is_allowed: Box::new(is_allowed),
-        });
+        let encryptor =
+            config.secret.is_some().then(|| seal.encryptor(config.node, config.incarnation_ms));
         let known = Known::default();
         let peers = tunnel.as_ref().map(|it| it.peers.clone());
         let (tunnel, tunneled) = Tunnel::new(tunnel);
         let udp_losses = Arc::clone(&tunnel.losses);
         let transport =
-            GossipTransport::new(datagrams, tunnel, seal, encryption, id.clone(), known.clone());
+            GossipTransport::new(datagrams, tunnel, seal, encryptor, id.clone(), known.clone());
         let handle = spawn_chitchat(chitchat_config(&config, id, local_addr), values, &transport)
             .await
             .map_err(io::Error::other)?;
@@ -486,9 +469,7 @@ mod tests {
             secret: Secret::parse(b"test").ok(),
         };
         // Encryption has the larger overhead.
-        Gossip::start_with_encryption(Arc::new(SystemNet), config, meta(node), || true)
-            .await
-            .unwrap()
+        Gossip::start(Arc::new(SystemNet), config, meta(node)).await.unwrap()
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! Gossip transport: sends and receives chitchat's messages as sealed datagrams. Received messages are
 //! authenticated and validated before chitchat gets them.
 //!
-//! The hash of the cluster name follows the first message of an exchange, where releases up to 0.1.4 ignore it. Copies of data
+//! The hash of the cluster name follows the first message of an exchange. Copies of data
 //! folders may have the id and the secret of their original, and know its addresses.
 
 use std::future::Future;
@@ -34,13 +34,6 @@ type Boxed<'a, T> = Pin<Box<dyn Future<Output = anyhow::Result<T>> + Send + 'a>>
 /// chitchat's state, set after it has started.
 pub(crate) type Known = Arc<OnceLock<Arc<tokio::sync::Mutex<Chitchat>>>>;
 
-/// The encryption of sent datagrams.
-pub(crate) struct Encryption {
-    pub(crate) encryptor: Encryptor,
-    /// Returns true if all members can decrypt.
-    pub(crate) is_allowed: Box<dyn Fn() -> bool + Send + Sync>,
-}
-
 /// Passes one bound socket to chitchat.
 pub(crate) struct GossipTransport(Mutex<Option<GossipSocket>>);
 
@@ -51,7 +44,7 @@ pub(crate) struct GossipSocket {
     /// Set if the last message came through the tunnel. chitchat replies before it receives another one.
     reply_path: Option<ReplyPath>,
     seal: Seal,
-    encryption: Option<Encryption>,
+    encryptor: Option<Encryptor>,
     own_id: ChitchatId,
     chitchat: Known,
     received: Vec<u8>,
@@ -65,7 +58,7 @@ impl GossipTransport {
         datagrams: Box<dyn Datagrams>,
         tunnel: Tunnel,
         seal: Seal,
-        encryption: Option<Encryption>,
+        encryptor: Option<Encryptor>,
         own: ChitchatId,
         known: Known,
     ) -> Self {
@@ -74,7 +67,7 @@ impl GossipTransport {
             tunnel,
             reply_path: None,
             seal,
-            encryption,
+            encryptor,
             own_id: own,
             chitchat: known,
             received: vec![0; DATAGRAM_BYTES_MAX],
@@ -124,8 +117,8 @@ impl Socket for GossipSocket {
             if is_first && let Some(name) = self.tunnel.cluster_name() {
                 self.plain.extend_from_slice(&name);
             }
-            match self.encryption.as_mut().filter(|it| (it.is_allowed)()) {
-                Some(encryption) => encryption.encryptor.seal(&self.plain, &mut self.sealed),
+            match &mut self.encryptor {
+                Some(encryptor) => encryptor.seal(&self.plain, &mut self.sealed),
                 None => self.seal.seal(&self.plain, &mut self.sealed),
             }
             // chitchat leaves no room for the seal. But it counts the last block of a delta as uncompressed, so

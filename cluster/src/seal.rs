@@ -2,13 +2,12 @@
 //!
 //! A datagram is `magic | version | tag of the cluster`, followed by:
 //!
-//! - version 1: `MAC | payload`. Without a secret, the key is derived from the cluster id. This rejects other
+//! - version 1, without a secret: `MAC | payload`. The key is derived from the cluster id. This rejects other
 //!   clusters and damaged packets, but not an attacker.
-//! - version 2: `sender | nonce | encrypted payload | MAC`, with ChaCha20-Poly1305 (RFC 8439). The nonce is a counter,
+//! - version 2, with a secret: `sender | nonce | encrypted payload | MAC`, with ChaCha20-Poly1305 (RFC 8439). The nonce is a counter,
 //!   so each sender has a key of its own.
 //!
-//! Both versions are always accepted, because the nodes do not switch at the same moment. Repeated datagrams are
-//! accepted too: gossip ignores old state.
+//! Both versions are always accepted. So are repeated datagrams: gossip ignores old state.
 
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use scatterhoard_ring::{ClusterId, NodeId};

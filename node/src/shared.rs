@@ -81,7 +81,7 @@ impl Shared {
         let Config { release, cluster_version_max, auto_upgrade_after, weight, .. } = self.config;
         Build {
             release,
-            version_max: cluster_version_max.min(ClusterVersion::LATEST),
+            version_max: cluster_version_max.clamp(ClusterVersion::OLDEST, ClusterVersion::LATEST),
             is_manual: auto_upgrade_after.is_none(),
             weight,
             has_data_dir: self.storage.is_some(),

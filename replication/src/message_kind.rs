@@ -1,5 +1,5 @@
 //! Message kinds of the Raft protocol. The numbers are part of the wire format; this crate uses 0x10 to
-//! 0x1f.
+//! 0x1f. 0x1a and 0x1b are reserved: release 0.1.0 has used them.
 
 /// The kind of a Raft message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,11 +24,6 @@ pub(crate) enum RaftMessageKind {
     SnapshotEntries = 0x18,
     /// An append from a leader that asks to be replaced: see [`crate::leader_health`].
     MarkedAppend = 0x19,
-    /// Sent only by release 5078941: a leader asks whether a follower has a faster link. The response is 0 for "no", so
-    /// that leader stays.
-    Measure = 0x1a,
-    /// Sent only by release 5078941: padding, with which a follower measures its link. The response is empty.
-    Sample = 0x1b,
     /// As `Membership`, but answered only when a file has the log up to that membership, and up to a given entry.
     Sync = 0x1c,
 }
@@ -39,7 +34,7 @@ impl RaftMessageKind {
     }
 
     pub(crate) fn from_number(number: u8) -> Option<Self> {
-        const ALL: [RaftMessageKind; 13] = [
+        const ALL: [RaftMessageKind; 11] = [
             RaftMessageKind::Append,
             RaftMessageKind::Vote,
             RaftMessageKind::PreVote,
@@ -50,8 +45,6 @@ impl RaftMessageKind {
             RaftMessageKind::Membership,
             RaftMessageKind::SnapshotEntries,
             RaftMessageKind::MarkedAppend,
-            RaftMessageKind::Measure,
-            RaftMessageKind::Sample,
             RaftMessageKind::Sync,
         ];
         ALL.into_iter().find(|kind| kind.number() == number)

@@ -378,11 +378,6 @@ impl MultiRaft {
             | RaftMessageKind::SnapshotPiece
             | RaftMessageKind::SnapshotEntries
             | RaftMessageKind::SnapshotClose => self.receive_snapshot(kind, to, body, reply)?,
-            RaftMessageKind::Measure => {
-                let _time_ms = body.try_get_u32()?;
-                reply.send(Bytes::from_static(&[0]));
-            }
-            RaftMessageKind::Sample => reply.send(Bytes::new()),
             RaftMessageKind::Sync => {
                 let entry = codec::decode_log_id_option(&mut body)?;
                 self.0.tasks.spawn(reply_when_synced(group, entry, reply));

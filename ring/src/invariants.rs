@@ -142,9 +142,9 @@ impl ClusterMap {
         self.check_sources()?;
         self.check_databases()?;
         require(Libraries::can_hold(&self.libraries.sources), || InvariantError::Libraries)?;
-        let can_hold_users = match self.versions.allows(Feature::Users) {
-            true => self.users.encoded.len() <= UserRules::BYTES_MAX,
-            false => self.users == UserRules::default(),
+        let can_hold_users = match self.versions.is_first() {
+            true => self.users == UserRules::default(),
+            false => self.users.encoded.len() <= UserRules::BYTES_MAX,
         };
         require(can_hold_users, || InvariantError::Users)?;
         for (&id, partition) in &self.partitions {

@@ -11,8 +11,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ChangeError, ClusterId, ClusterMap, Epoch, Feature, InvariantError, Member, MemberState,
-    NodeId, RemovedMember,
+    ChangeError, ClusterId, ClusterMap, Epoch, InvariantError, Member, MemberState, NodeId,
+    RemovedMember,
 };
 
 /// The writes that survive a stop of all nodes. Ordered by strength.
@@ -225,11 +225,11 @@ impl ClusterMap {
 
     pub(crate) fn check_persistence(&self) -> Result<(), InvariantError> {
         let Persistence { mode, enforced, promised, changed, since, .. } = self.persistence;
-        let is_valid = match self.versions.allows(Feature::Persistence) {
-            true => {
+        let is_valid = match self.versions.is_first() {
+            true => self.persistence == Persistence::default(),
+            false => {
                 [promised, enforced, mode].is_sorted() && [since, changed, self.epoch].is_sorted()
             }
-            false => self.persistence == Persistence::default(),
         };
         if !is_valid {
             return Err(InvariantError::Versions);

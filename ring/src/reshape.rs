@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::change::allocate_replica_id;
 use crate::{
-    ChangeError, ClusterMap, Database, Epoch, Feature, Generation, GroupId, InvariantError, NodeId,
+    ChangeError, ClusterMap, Database, Epoch, Generation, GroupId, InvariantError, NodeId,
     PARTITIONS_MAX, Partition, PartitionId, Placement, Replica, ReplicaId, SlotRange,
 };
 
@@ -294,7 +294,7 @@ impl ClusterMap {
         if !(1..=VIRTUAL_NODES_MAX).contains(virtual_nodes) {
             return Err(InvariantError::VirtualNodes(*virtual_nodes));
         }
-        if !self.versions.allows(Feature::Reshapes)
+        if self.versions.is_first()
             && self.partitioning != Partitioning::fixed(self.partitions.keys())
         {
             return Err(InvariantError::Versions);

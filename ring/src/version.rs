@@ -7,8 +7,6 @@
 //! An upgrade has two steps. *Requiring* a version keeps out the releases that lack it, and ends the possibility of a
 //! rollback. *Activating* it follows when every member has the map with the requirement: then no recovery of the
 //! controller can return to a map that would admit such a release.
-//!
-//! Until the first of these steps, the map has the bytes that release 0.1.0 reads.
 
 use std::fmt;
 
@@ -52,35 +50,9 @@ impl fmt::Display for ClusterVersion {
     }
 }
 
-/// Something that nodes of the first version cannot read.
+/// Something that a cluster of the [oldest](ClusterVersion::OLDEST) version lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
-    /// In queues of pending writes: multiplication, and statements with a value.
-    PendingRequestV2,
-    /// Log entries with higher limits and derived values, and continued responses to forwarded commands.
-    LongCommands,
-    /// Requests with which a node has the coldest keys of all its partitions evicted.
-    NodeEviction,
-    /// Writes to a range of a sorted set by names that never select a member outside of it.
-    CheckedLexBounds,
-    /// Function libraries that only the patched Lua compiles.
-    PatchedLua,
-    /// Responses to forwarded commands that state the kind of each reply.
-    TypedOutcomes,
-    /// Splitting and merging of partitions, and the settings for it.
-    Reshapes,
-    /// Requests with the forwarded commands of several clients.
-    CombinedForwarding,
-    /// Gossip datagrams that are encrypted.
-    EncryptedGossip,
-    /// Users in the cluster map, and scripts that are forwarded with their permissions.
-    Users,
-    /// Data folders, backups and exports.
-    Persistence,
-    /// Tracking, lists of clients and monitors across nodes.
-    OneServer,
-    /// Moves of keys between databases.
-    KeyMoves,
     /// Replicas that retire for a recovery, files that are marked as final, and failed disks in gossip.
     Retiring,
     /// The records for recoveries in the cluster map, and the last positions of ended processes.
@@ -147,19 +119,6 @@ impl Feature {
     #[must_use]
     pub const fn version(self) -> ClusterVersion {
         match self {
-            Self::PendingRequestV2
-            | Self::LongCommands
-            | Self::NodeEviction
-            | Self::CheckedLexBounds
-            | Self::PatchedLua
-            | Self::TypedOutcomes
-            | Self::Reshapes
-            | Self::CombinedForwarding
-            | Self::EncryptedGossip
-            | Self::Users
-            | Self::Persistence
-            | Self::OneServer
-            | Self::KeyMoves => ClusterVersion(2),
             Self::RecoveryRecords | Self::DatabaseSettings => ClusterVersion(4),
             Self::Retiring
             | Self::TimeReset
@@ -193,21 +152,8 @@ impl Feature {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::PendingRequestV2 => "multiplication or a statement with a value",
-            Self::LongCommands => "a command on very many elements",
             Self::ManyArguments => "a request with over 1048576 arguments",
             Self::ShortCursors => "a short cursor",
-            Self::NodeEviction => "eviction among all keys of a node",
-            Self::CheckedLexBounds => "a checked range of names",
-            Self::PatchedLua => "a library with nested [[ or over 5000 branches",
-            Self::TypedOutcomes => "a typed outcome of a forwarded command",
-            Self::Reshapes => "a change of the number of partitions",
-            Self::CombinedForwarding => "a request for several clients",
-            Self::EncryptedGossip => "encrypted gossip",
-            Self::Users => "a change of users",
-            Self::Persistence => "persistence, a backup or an export",
-            Self::OneServer => "a command for the clients or keys of all nodes",
-            Self::KeyMoves => "MOVE",
             Self::LaterWrites => "INCREX, XDELEX, XACKDEL, DELREF, ACKED or BF.INSERT",
             Self::DiskLoad => "the load of a follower's disk",
             Self::Excerpts => "a moved key in a snapshot",
@@ -259,12 +205,17 @@ impl Versions {
     pub fn allows(self, feature: Feature) -> bool {
         feature.version() <= self.active
     }
+
+    /// Returns true for the first version, whose maps have no users, persistence or reshapes.
+    pub(crate) fn is_first(self) -> bool {
+        self.active < ClusterVersion::OLDEST
+    }
 }
 
 /// The program of a member, as [`Member::version`] states it: `0.1.1+v1-2`, or `0.1.1+v1-2.manual.w150.disk`.
 ///
-/// It is a text because controllers of release 0.1.0 store that unchanged. Changes of the cluster map depend on its
-/// meaning, so later releases may only add words, separated by dots.
+/// Stored maps have this text, and changes of the map depend on its meaning. So later releases may only add words,
+/// separated by dots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Build<'a> {
     /// The number of the release.

@@ -1,7 +1,6 @@
 //! Encryption as seen from a relay between two nodes, and the change of the secret.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -229,23 +228,15 @@ async fn the_length_of_a_handshake_does_not_depend_on_random_numbers() {
     }
 }
 
-async fn start_gossip(
-    net: &Memory,
-    node: u16,
-    words: &str,
-    is_allowed: &Arc<AtomicBool>,
-) -> Gossip {
-    let (at, seeds, is_allowed) = (addr(node), [addr(1)], Arc::clone(is_allowed));
+async fn start_gossip(net: &Memory, node: u16, words: &str) -> Gossip {
+    let (at, seeds) = (addr(node), [addr(1)]);
     let config = GossipConfig {
         advertise: at,
         listen: at,
         secret: secret(words),
         ..config(node.into(), &seeds)
     };
-    let is_allowed = move || is_allowed.load(Ordering::Relaxed);
-    Gossip::start_with_encryption(Arc::new(net.clone()), config, meta("n"), is_allowed)
-        .await
-        .unwrap()
+    Gossip::start(Arc::new(net.clone()), config, meta("n")).await.unwrap()
 }
 
 #[tokio::test(start_paused = true)]
@@ -254,11 +245,8 @@ async fn only_nodes_at_adjacent_steps_of_a_change_of_the_secret_talk() {
     for ((i, first), (j, second)) in steps().flat_map(|a| steps().map(move |b| (a, b))) {
         let (pair, are_adjacent) = (Pair::start(first, second).await, i.abs_diff(j) <= 1);
         let result = pair.echo(CALLEE_PORT, BODY).await;
-        // Only one of them encrypts, as at the moment of an upgrade.
-        let nodes = [
-            start_gossip(&pair.net, 1, first, &Arc::new(false.into())).await,
-            start_gossip(&pair.net, 2, second, &Arc::new(true.into())).await,
-        ];
+        let nodes =
+            [start_gossip(&pair.net, 1, first).await, start_gossip(&pair.net, 2, second).await];
         sleep(Duration::from_secs(1)).await;
         let alive = nodes.map(|node| node.views().borrow().alive.len());
         if are_adjacent {
@@ -271,16 +259,13 @@ async fn only_nodes_at_adjacent_steps_of_a_change_of_the_secret_talk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn gossip_with_a_secret_is_encrypted_as_soon_as_it_is_allowed() {
-    for (words, later_version) in [("a", 2), ("", 1)] {
-        let (net, is_allowed) = (Memory::default(), Arc::new(AtomicBool::new(false)));
+async fn gossip_with_a_secret_is_encrypted() {
+    for (words, version) in [("a", 2), ("", 1)] {
+        let net = Memory::default();
         let (seed, mut buffer) = (net.bind_udp(addr(1)).await.unwrap(), vec![0; 1 << 16]);
-        let _gossip = start_gossip(&net, 2, words, &is_allowed).await;
-        for version in [1, later_version] {
-            let (length, _) = seed.recv_from(&mut buffer).await.unwrap();
-            assert_eq!(buffer[4], version);
-            assert_eq!(contains(&buffer[..length], b"0000000000000002"), version == 1);
-            is_allowed.store(true, Ordering::Relaxed);
-        }
+        let _gossip = start_gossip(&net, 2, words).await;
+        let (length, _) = seed.recv_from(&mut buffer).await.unwrap();
+        assert_eq!(buffer[4], version);
+        assert_eq!(contains(&buffer[..length], b"0000000000000002"), version == 1);
     }
 }

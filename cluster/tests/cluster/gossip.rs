@@ -150,7 +150,7 @@ async fn a_copy_with_another_cluster_name_is_not_seen() {
             member_at: Box::new(|_| None),
             is_allowed: Box::new(|| false),
         };
-        Gossip::start_with_tunnel(Arc::new(SystemNet), config, meta(name), || true, Some(tunnel))
+        Gossip::start_with_tunnel(Arc::new(SystemNet), config, meta(name), Some(tunnel))
             .await
             .unwrap()
     };

@@ -30,5 +30,4 @@ pub use engine::{Engine, Invocation};
 pub use host::{Host, LogLevel};
 pub use program::{
     Flags, FunctionInfo, Library, LoadError, Program, SOURCE_BYTES_MAX, Script, ScriptId,
-    needs_patched_lua,
 };

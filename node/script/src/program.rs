@@ -270,25 +270,6 @@ pub(crate) fn check_name(name: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// Returns true if the Lua of release 0.1.0 may reject a source that is valid now: it has a limit for branches, and
-/// allows no `[[` in a long string or comment.
-#[must_use]
-pub fn needs_patched_lua(source: &[u8]) -> bool {
-    const BRANCH_WORDS_COUNT_MAX: usize = 5000;
-    let is_branch = |word: &&[u8]| matches!(*word, b"and" | b"or" | b"elseif" | b"break");
-    let words = source.split(|&byte| !is_word_byte(byte));
-    let mut opened_at = None;
-    let has_nested_brackets = source.windows(2).enumerate().any(|(at, pair)| match pair {
-        b"[[" => at >= *opened_at.get_or_insert(at) + 2,
-        b"]]" => {
-            opened_at = None;
-            false
-        }
-        _ => false,
-    });
-    has_nested_brackets || words.filter(is_branch).count() > BRANCH_WORDS_COUNT_MAX
-}
-
 pub(crate) fn check_limits(source: &[u8]) -> Result<(), String> {
     if source.len() > SOURCE_BYTES_MAX {
         return Err(format!("Script is larger than {SOURCE_BYTES_MAX} bytes"));

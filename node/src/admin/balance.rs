@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use scatterhoard_ring::{
-    ClusterMap, Database, Feature, MemberState, NodeId, PARTITIONS_MAX, PartitionCount, PartitionId,
+    ClusterMap, Database, MemberState, NodeId, PARTITIONS_MAX, PartitionCount, PartitionId,
 };
 
 use crate::admin::partitioning;
@@ -101,9 +101,7 @@ fn uneven_counts(
     };
     let is_even =
         heights(-0.5).fold(f64::MIN, f64::max) <= heights(0.5).fold(f64::MAX, f64::min) + 0.01;
-    // A controller of the first cluster version may not know weights.
-    let is_even_without_weights = max - min <= 1 && !map.versions.allows(Feature::Reshapes);
-    (!is_even && !is_even_without_weights).then(|| format!("between {min} and {max} per node"))
+    (!is_even).then(|| format!("between {min} and {max} per node"))
 }
 
 /// Describes the member whose led slots are furthest from its share, if they are not close to it.

@@ -290,7 +290,7 @@ pub(crate) fn memory_missing(core: &AdminContext) -> u64 {
 pub(crate) enum PartitionReport {
     /// The member is copying it, and has received this much.
     Copying { id: u16, copied_bytes: u64 },
-    /// The folder with the files of all its partitions. Release 5078941 cannot read this.
+    /// The folder with the files of all its partitions.
     Folder { data_folder: api::DataFolder },
     /// The member's evictions and own problems. Releases before cluster version 4 cannot read this. Later ones ignore
     /// unknown fields, but an unknown variant makes them drop the whole report.
@@ -316,8 +316,7 @@ pub(crate) fn partition_reports(core: &AdminContext) -> Vec<PartitionReport> {
         PartitionReport::Copying { id: it.id.number(), copied_bytes: it.store.lock().bytes() }
     });
     let folder =
-        persistence::own_folder(core).filter(|_| map.versions.allows(Feature::Persistence));
-    let folder = folder.map(|data_folder| PartitionReport::Folder { data_folder });
+        persistence::own_folder(core).map(|data_folder| PartitionReport::Folder { data_folder });
     let member = map.versions.allows(Feature::DatabaseSettings).then(|| PartitionReport::Member {
         database_usage: database_usage::local(core, &map),
         problems: Problems::own(core).iter().cloned().collect(),

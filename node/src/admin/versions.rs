@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_api::VersionStatus;
-use scatterhoard_ring::{ClusterMap, ClusterVersion, UpgradeState};
+use scatterhoard_ring::{ClusterMap, UpgradeState};
 
 use crate::admin::context::AdminContext;
 use crate::control::controller::upgrade;
@@ -12,7 +12,6 @@ use crate::control::controller::upgrade;
 pub(crate) fn status(core: &AdminContext, map: &ClusterMap) -> VersionStatus {
     let (state, left) = (map.upgrade_state(), upgrade::automatic_in(&core.control, map));
     let progress = match state {
-        UpgradeState::Complete if map.versions.required == ClusterVersion::FIRST => String::new(),
         UpgradeState::Complete => " No rollback to a release without it is possible.".to_owned(),
         UpgradeState::Mixed(version) => {
             let old = upgrade::names(map, |member| member.build().version_max < version);

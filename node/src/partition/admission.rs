@@ -213,11 +213,7 @@ impl Partition {
                     }
                 }
             }
-            _ if let Some(checked) = write.with_checked_bounds()
-                && self.allows(Feature::CheckedLexBounds) =>
-            {
-                checked
-            }
+            _ if let Some(checked) = write.with_checked_bounds() => checked,
             _ if write.needs_nonce() => write.clone().with_nonce(|| self.rng.next_u64()),
             _ if write.trims_in_blocks() => {
                 let block_count = self.memory.settings().stream_block_entries_count();

@@ -27,7 +27,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use scatterhoard_ring::{Feature, NodeId, ReplicaId};
+use scatterhoard_ring::{NodeId, ReplicaId};
 use scatterhoard_store::Policy;
 use tokio::time::Instant;
 
@@ -92,8 +92,7 @@ pub(crate) async fn serve(core: Arc<PartitionContext>) {
 #[inline]
 pub(super) fn run_due_round(core: &PartitionContext) -> Option<Instant> {
     let excess_bytes = core.memory.excess_bytes();
-    (excess_bytes > 0 && core.shared.allows(Feature::NodeEviction))
-        .then(|| core.evictor.lock().run_if_due(core, excess_bytes))
+    (excess_bytes > 0).then(|| core.evictor.lock().run_if_due(core, excess_bytes))
 }
 
 /// The state of the rounds.

@@ -16,7 +16,6 @@ use scatterhoard_cluster::{RarelyReady, prefault};
 use scatterhoard_replication::copy::DiskPace;
 use scatterhoard_replication::failpoints::Overlap;
 use scatterhoard_replication::yield_to_ready_tasks;
-use scatterhoard_ring::Feature;
 use scatterhoard_store::{
     EntryVersion, Receipt, Reply, Step, UnixMillis, Write, encode_header_of, encode_receipt,
     encode_step,
@@ -243,7 +242,7 @@ impl Proposer<'_> {
         if partition.demands.must_wait(&partition.memory)
             && self.waiting_since.get_or_insert_with(Instant::now).elapsed() < EVICT_WAIT_MAX
         {
-            let mut entry = new_entry(core, term, self.pending.begin_entry(partition));
+            let mut entry = new_entry(term, self.pending.begin_entry(partition));
             append_evictions(core, partition, &mut entry, 0);
             self.is_over_limit = true;
             return submit(partition, entry, &mut self.pending).await;
@@ -265,7 +264,7 @@ impl Proposer<'_> {
         // An entry evicts for the last jobs, and for the batches that it is sure to have. New jobs may leave no room for any.
         let own_count = if evaluates { 0 } else { count_in_one_entry(batches) };
         let added_bytes = jobs.added_bytes + steps_bytes(&batches[..own_count]) as u64;
-        let mut entry = new_entry(core, term, time);
+        let mut entry = new_entry(term, time);
         let victims_count = match self.pending.is_empty() {
             true => append_evictions(core, partition, &mut entry, added_bytes),
             false => 0,
@@ -293,7 +292,7 @@ impl Proposer<'_> {
 
     /// Proposes this entry with the first write batches, and further ones for those that do not fit.
     async fn propose_batches(&mut self, mut entry: NewEntry, count: usize) {
-        let Self { core, partition, batches, jobs, pending, .. } = self;
+        let Self { partition, batches, jobs, pending, .. } = self;
         let overlaps = !pending.is_empty();
         entry.bytes.reserve(steps_bytes(&batches[..count]).min(ENTRY_BYTES_MAX));
         let mut remaining = batches.drain(..count).peekable();
@@ -324,7 +323,7 @@ impl Proposer<'_> {
                 return;
             }
             tokio::task::yield_now().await;
-            entry = new_entry(core, term, time);
+            entry = new_entry(term, time);
         }
     }
 }
@@ -365,11 +364,9 @@ pub(crate) async fn propose_time(partition: &Partition, deadline: Instant) {
 }
 
 /// An entry without steps.
-fn new_entry(core: &PartitionContext, term: u64, time: UnixMillis) -> NewEntry {
+fn new_entry(term: u64, time: UnixMillis) -> NewEntry {
     let mut bytes = Vec::with_capacity(256);
-    let version =
-        if core.shared.allows(Feature::LongCommands) { EntryVersion::V2 } else { EntryVersion::V1 };
-    encode_header_of(version, &mut bytes, time);
+    encode_header_of(EntryVersion::V2, &mut bytes, time);
     NewEntry { bytes, term, time, ..NewEntry::default() }
 }
 

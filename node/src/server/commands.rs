@@ -46,7 +46,7 @@ use scatterhoard_command::{
     Command, CommandError, CommandSpec, KeyspaceCommand, ServerCommand, encode_error, resolve_name,
 };
 use scatterhoard_resp::{Args, AuthState, Encoder, Limits, Protocol};
-use scatterhoard_ring::{Database, Feature};
+use scatterhoard_ring::Database;
 use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 
@@ -200,12 +200,6 @@ impl ConnectionState {
     /// The port that the connection behaves like.
     pub(super) fn origin(&self) -> Origin {
         self.origin
-    }
-
-    /// Returns true if the cluster is known to have a version without [`Feature::OneServer`].
-    fn needs_upgrade(&self) -> bool {
-        let map = self.core.shared.cluster_map.newest();
-        map.is_some_and(|map| !map.versions.allows(Feature::OneServer))
     }
 
     /// Starts a batch, after these bytes were read. Returns the current time.

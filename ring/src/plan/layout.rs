@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use super::cluster_load::ClusterLoad;
 use crate::preference::slot_position;
 use crate::{
-    Child, Database, Feature, GroupId, MapChange, NodeId, PARTITIONS_MAX, PartitionId, Placement,
-    SlotRange,
+    Child, Database, GroupId, MapChange, NodeId, PARTITIONS_MAX, PartitionId, Placement, SlotRange,
 };
 
 /// Maximum number of parents, and of children, in one reshape. All its slots pause until the slowest parent is sealed.
@@ -65,8 +64,7 @@ pub(super) fn parts<'a>(load: &ClusterLoad<'a>) -> Vec<Part<'a>> {
 
 /// Returns true if the cluster can reshape partitions at all.
 pub(super) fn has_reshapes(load: &ClusterLoad<'_>) -> bool {
-    load.cluster_map.versions.allows(Feature::Reshapes)
-        && load.cluster_map.partitioning.ids_left() >= RESHAPE_PARTITIONS_MAX
+    load.cluster_map.partitioning.ids_left() >= RESHAPE_PARTITIONS_MAX
 }
 
 /// Number of partitions that splits may add.

@@ -75,11 +75,11 @@ fn a_feature_waits_for_all_members_and_both_steps() {
     assert_eq!(try_apply_change(&mut map, ACTIVATE), Err(ChangeError::Outdated));
     apply_change(&mut map, REQUIRE);
     assert_eq!(map.upgrade_state(), UpgradeState::Required(SECOND));
-    assert!(!map.versions.allows(Feature::PendingRequestV2));
+    assert!(map.versions.is_first());
 
     apply_change(&mut map, ACTIVATE);
     assert_eq!(map.upgrade_state(), UpgradeState::Complete);
-    assert!(map.versions.allows(Feature::PendingRequestV2));
+    assert!(!map.versions.is_first());
     for repeated in [REQUIRE, ACTIVATE] {
         assert_eq!(try_apply_change(&mut map, repeated), Err(ChangeError::Unchanged));
     }

@@ -7,7 +7,6 @@ mod select;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use scatterhoard_node::ClusterVersion;
 use scatterhoard_sim::{Cluster, Connection, Port};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -116,17 +115,6 @@ fn a_kill_fails_if_it_may_have_missed_a_client() {
     cluster.wait_stable();
     cluster.kill(3);
     check(cluster, &admin, &[("CLIENT KILL TYPE normal", "0")]);
-}
-
-#[test]
-fn before_the_upgrade_commands_concern_one_node() {
-    let cluster = &mut Cluster::builder(3).version_max(ClusterVersion::FIRST).build(4013);
-    let [first, second, _] = connect_to_each(cluster);
-    assert_eq!(fields(cluster, &first, "CLIENT LIST", "id").len(), 1);
-    assert!(cluster.send_command(&first, "CLIENT NO-TOUCH ON").contains("hoard upgrade"));
-    check(cluster, &first, &[("CLIENT KILL TYPE normal; MONITOR", "0; OK")]);
-    check(cluster, &second, &[("PING", "PONG")]);
-    assert_eq!(cluster.receive_push(&first, SECOND), None);
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Liveness;
-use scatterhoard_node::ClusterVersion;
 use scatterhoard_node::settings::Config;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_sim::{Cluster, Connection};
@@ -317,18 +316,6 @@ fn a_partition_that_does_not_evict_its_old_keys_does_not_stop_the_others() {
         assert_eq!(keys_count(&mut cluster, &old), 2000);
         cluster.resume(stuck);
     }
-}
-
-#[test]
-fn each_partition_evicts_its_share_in_the_first_cluster_version() {
-    let builder = Cluster::builder(3).partitions(2).version_max(ClusterVersion::FIRST);
-    let mut cluster = builder.maxmemory(LIMIT_BYTES, Policy::AllKeysLru).build(3209);
-    let [old, new] = [0, 1].map(|database| connect(&mut cluster, 1, database));
-    write(&mut cluster, &old, 0..3000, 950);
-    cluster.wait(2 * SECOND);
-    write_slowly(&mut cluster, &new, 0..2000);
-    wait_below_limit(&mut cluster);
-    assert!(keys_count(&mut cluster, &old) < 3000 && keys_count(&mut cluster, &new) < 2000);
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Durability;
-use scatterhoard_ring::ClusterVersion;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
 use scatterhoard_sim::{Cluster, Outage};
 
@@ -70,13 +69,6 @@ fn a_key_moves_with_its_deadline_and_tags_unless_the_target_has_one() {
     }
     assert!(send(&mut cluster, (1, 2), "MOVE k 2").contains("objects are the same"));
     assert!(send(&mut cluster, (1, 2), "MULTI\nMOVE k 3\nEXEC").contains("MOVE is not possible"));
-}
-
-#[test]
-fn a_cluster_of_the_first_version_refuses_to_move_keys() {
-    let mut cluster = Cluster::builder(1).version_max(ClusterVersion::FIRST).build(4001);
-    let replies = send(&mut cluster, (1, 0), "SET k v\nMOVE k 1\nGET k");
-    assert!(replies.contains("UPGRADE") && replies.ends_with('v'), "{replies}");
 }
 
 #[test]

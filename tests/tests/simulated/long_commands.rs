@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use scatterhoard_node::ClusterVersion;
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_sim::random_run::has_slow_links;
 use scatterhoard_sim::{Cluster, Connection};
@@ -287,15 +286,6 @@ fn a_rename_waits_for_a_snapshot_in_progress_while_other_writes_continue() {
     assert!(waits_count > 0);
     cluster.heal();
     cluster.wait_stable();
-    cluster.wait_converged();
-}
-
-#[test]
-fn nodes_of_the_first_version_get_the_content_of_a_renamed_collection() {
-    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::FIRST).build(3207);
-    let (_, follower) = with_sorted_set(&mut cluster);
-    let lines = "RENAME {t}z live\nZREMRANGEBYRANK live 0 11999\nZCARD live";
-    assert_eq!(send(&mut cluster, (follower, 1), lines), "OK\n12000\n8000");
     cluster.wait_converged();
 }
 

@@ -62,7 +62,7 @@ fn keys_that_are_read_only_from_the_near_cache_of_a_node_are_not_evicted() {
 fn reports_of_a_node_reach_all_leaders_in_any_version_and_are_no_reads_in_their_statistics() {
     for (builder, policy, is_use) in [
         (Cluster::builder(3), Policy::AllKeysLru, true),
-        (Cluster::builder(3).version_max(ClusterVersion::FIRST), Policy::AllKeysLru, true),
+        (Cluster::builder(3).version_max(ClusterVersion::OLDEST), Policy::AllKeysLru, true),
         (Cluster::builder(3), Policy::AllKeysLrm, false),
     ] {
         let cluster =

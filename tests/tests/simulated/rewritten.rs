@@ -1,7 +1,5 @@
 //! Writes that a leader changes or refuses before it logs them, on every path to the log.
 
-use std::time::Duration;
-
 use scatterhoard_node::ClusterVersion;
 use scatterhoard_sim::{Cluster, Port};
 
@@ -33,29 +31,13 @@ fn on_every_path(
 }
 
 #[test]
-fn payloads_are_converted_at_once_and_ranges_of_names_are_checked_from_version_2_on() {
+fn payloads_are_converted_and_ranges_of_names_are_checked() {
     let (restore, remove): (&[&[u8]], &[&[u8]]) =
         (&[b"RESTORE", b"k", b"0", OLD_PAYLOAD], &[b"ZREMRANGEBYLEX", b"k", b"[a", b"[n"]);
     let fill = "DEL k\nZADD k 3 a 1 z 2 m";
-    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::FIRST).build(1);
+    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::OLDEST).build(1);
     assert_eq!(on_every_path(&mut cluster, "DEL k", restore, "ZCOUNT k 7 7"), ["1"; 9]);
-    assert_eq!(on_every_path(&mut cluster, fill, remove, "ZCARD k"), ["0"; 9]);
-    let load = |cluster: &mut Cluster| {
-        let code = b"#!lua name=l\nredis.register_function('f', function() return [[a[[b]] end)";
-        let connection = cluster.open_connection(1, Port::AnyKey);
-        format!("{:?}", cluster.send_binary_command(&connection, &[b"FUNCTION", b"LOAD", code]))
-    };
-    assert!(load(&mut cluster).contains("UPGRADE"));
-    for node in 1..=3 {
-        cluster.kill(node);
-        cluster.install(node, ClusterVersion::new(2), Some(Duration::from_secs(1)));
-        cluster.restart(node);
-        cluster.wait_stable();
-    }
-    cluster
-        .wait_until("it is upgraded", |cluster| (1..=3).all(|it| cluster.versions(it) == (2, 2)));
     assert_eq!(on_every_path(&mut cluster, fill, remove, "ZCARD k"), ["3"; 9]);
-    assert!(load(&mut cluster).starts_with("Some(Bulk"));
 }
 
 #[test]

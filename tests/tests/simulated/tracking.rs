@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_ring::ClusterVersion;
 use scatterhoard_sim::{Cluster, Connection, Port};
 use scatterhoard_store::Policy;
 
@@ -265,10 +264,4 @@ fn a_client_of_the_cluster_port_tracks_other_databases_only_after_select() {
         send(&mut cluster, (node, 1), "SET k 2");
         assert_eq!(invalidated(&mut cluster, &reader), "k", "{mode}");
     }
-}
-
-#[test]
-fn tracking_on_the_any_key_port_needs_cluster_version_2() {
-    let mut cluster = Cluster::builder(1).version_max(ClusterVersion::FIRST).build(4009);
-    assert!(send(&mut cluster, (1, 0), "CLIENT TRACKING ON").starts_with("-UPGRADE"));
 }

@@ -8,8 +8,8 @@ use rand::{RngExt, SeedableRng};
 use scatterhoard_node::ClusterVersion;
 use scatterhoard_sim::{Cluster, ProcessState};
 
-const OLD: ClusterVersion = ClusterVersion::FIRST;
-const NEW: ClusterVersion = ClusterVersion::new(2);
+const OLD: ClusterVersion = ClusterVersion::OLDEST;
+const NEW: ClusterVersion = ClusterVersion::new(3);
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -38,7 +38,7 @@ fn a_new_cluster_has_the_latest_version_and_refuses_the_old_release() {
     let latest = ClusterVersion::LATEST.number();
     assert_eq!(cluster.versions(1), (latest.into(), latest.into()));
     cluster.kill(3);
-    for old in (1..latest).map(ClusterVersion::new) {
+    for old in (OLD.number()..latest).map(ClusterVersion::new) {
         cluster.install(3, old, None);
         cluster.restart(3);
         cluster.wait(5 * SECOND);
@@ -61,9 +61,9 @@ fn the_automatic_upgrade_counts_from_the_last_old_member() {
     let last_old_at = cluster.elapsed();
     replace(&mut cluster, 3, NEW, Some(delay));
     cluster.wait(last_old_at + delay - cluster.elapsed() - SECOND);
-    assert_eq!(cluster.versions(1), (1, 1));
+    assert_eq!(cluster.versions(1), (2, 2));
     cluster.wait(5 * SECOND);
-    (1..=3).for_each(|node| assert_eq!(cluster.versions(node), (2, 2)));
+    (1..=3).for_each(|node| assert_eq!(cluster.versions(node), (3, 3)));
     assert_eq!(cluster.get("k"), Some("v".to_owned()));
 }
 
@@ -91,9 +91,9 @@ fn any_one_member_can_make_the_upgrade_wait_for_an_operator() {
             replace(&mut cluster, node, NEW, (node != manual).then_some(SECOND));
         }
         cluster.wait(5 * SECOND);
-        assert_eq!(cluster.versions(1), (1, 1));
+        assert_eq!(cluster.versions(1), (2, 2));
         assert!(upgrade(&mut cluster, manual));
-        (1..=3).for_each(|node| assert_eq!(cluster.versions(node), (2, 2)));
+        (1..=3).for_each(|node| assert_eq!(cluster.versions(node), (3, 3)));
     }
 }
 
@@ -106,11 +106,11 @@ fn a_version_is_not_activated_before_every_member_knows_that_it_is_required() {
     // Before anybody has noticed that.
     cluster.isolate(silent);
     assert!(!upgrade(&mut cluster, leader));
-    assert_eq!((cluster.versions(leader), cluster.versions(silent)), ((2, 1), (1, 1)));
+    assert_eq!((cluster.versions(leader), cluster.versions(silent)), ((3, 2), (2, 2)));
     cluster.heal();
     cluster.wait_stable();
     cluster.wait(2 * SECOND);
-    assert_eq!(cluster.versions(silent), (2, 2));
+    assert_eq!(cluster.versions(silent), (3, 3));
 }
 
 #[test]
@@ -123,7 +123,7 @@ fn an_upgrade_does_not_begin_while_a_member_is_down() {
     cluster.install(3, OLD, None);
     cluster.restart(3);
     cluster.wait_stable();
-    assert_eq!(cluster.versions(3), (1, 1));
+    assert_eq!(cluster.versions(3), (2, 2));
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn a_rollback_during_the_upgrade_either_prevents_it_or_is_refused() {
             cluster.wait(2 * SECOND);
         }
         cluster.wait_stable();
-        assert_eq!(cluster.versions(returning), if is_refused { (2, 2) } else { (1, 1) });
+        assert_eq!(cluster.versions(returning), if is_refused { (3, 3) } else { (2, 2) });
         assert_eq!(cluster.get("k"), Some("v".to_owned()));
         outcomes[usize::from(is_refused)] += 1;
     }
@@ -174,7 +174,7 @@ fn an_old_node_that_was_removed_serves_nothing_when_it_returns() {
     cluster.resume(4);
     cluster.wait(20 * SECOND);
     assert_eq!((cluster.cluster_ids(), cluster.members_known_to(1)), (created, 3));
-    assert_eq!(cluster.versions(1), (2, 2));
+    assert_eq!(cluster.versions(1), (3, 3));
     for key in keys {
         assert!(cluster.leaders_of(key).iter().all(|&(node, _)| node != 4));
         assert_eq!(cluster.get(key), Some("new".to_owned()));
@@ -201,6 +201,6 @@ fn a_recovered_controller_keeps_the_version() {
         cluster.restart(node);
     }
     cluster.wait_stable();
-    assert_eq!(cluster.versions(1), (2, 2));
+    assert_eq!(cluster.versions(1), (3, 3));
     assert_eq!(cluster.get("k"), Some("v".to_owned()));
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_ring::{ClusterVersion, PersistenceMode};
+use scatterhoard_ring::PersistenceMode;
 use scatterhoard_sim::{Cluster, Connection, Port};
 
 use super::databases::{connect, leader_of, send};
@@ -203,15 +203,6 @@ fn a_command_that_waits_for_the_first_map_of_a_node_does_not_evade_the_rules() {
     cluster.wait(MOMENT);
     cluster.heal();
     assert_eq!(cluster.wait_task(&waiting), "lost");
-}
-
-#[test]
-fn users_wait_for_the_upgrade_of_the_cluster() {
-    let mut cluster = Cluster::builder(1).version_max(ClusterVersion::FIRST).build(3808);
-    assert!(
-        send(&mut cluster, (1, 0), "ACL SETUSER app on").starts_with("-UPGRADE a change of users")
-    );
-    assert_eq!(send(&mut cluster, (1, 0), "ACL USERS"), "[default]");
 }
 
 /// The logins that a node accepts, of those in the next test.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hyper::{Response, StatusCode};
-use scatterhoard_ring::{ClusterMap, Feature, MapChange, PartitionCount};
+use scatterhoard_ring::{ClusterMap, MapChange, PartitionCount};
 
 use super::settings::{self, Failure, error_response, known_map};
 use super::{Body, json_response, query_value};
@@ -66,7 +66,6 @@ fn count_parameter(query: &str, name: &str) -> Result<Option<PartitionCount>, Fa
 
 /// Checks that the cluster can change to this number of partitions.
 fn check_count(map: &ClusterMap, count: PartitionCount) -> Result<(), Failure> {
-    settings::check_feature(map, Feature::Reshapes)?;
     let left = map.partitioning.ids_left();
     match count {
         PartitionCount::Fixed(count) if usize::from(count) > left => {
@@ -74,23 +73,5 @@ fn check_count(map: &ClusterMap, count: PartitionCount) -> Result<(), Failure> {
             Err((StatusCode::CONFLICT, reason))
         }
         PartitionCount::Auto | PartitionCount::Fixed(_) => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use scatterhoard_ring::{ClusterVersion, Versions};
-
-    use super::*;
-    use crate::admin::fixture::map;
-
-    #[test]
-    fn a_change_before_the_upgrade_names_the_upgrade() {
-        let mut map = map(&[100], 8);
-        assert_eq!(check_count(&map, PartitionCount::Auto), Ok(()));
-        map.versions = Versions::at(ClusterVersion::FIRST);
-        let (status, reason) = check_count(&map, PartitionCount::Auto).unwrap_err();
-        assert_eq!(status, StatusCode::CONFLICT);
-        assert!(reason.ends_with("then run `hoard upgrade`"), "{reason}");
     }
 }

@@ -23,9 +23,7 @@ pub(super) async fn set_mode(core: &AdminContext, query: &str) -> Response<Body>
             ),
             Ok(mode) => match persistence_mode::set_mode(&core.control, mode).await {
                 Ok(()) => (StatusCode::ACCEPTED, format!("persistence is set to {mode}")),
-                Err(error @ (ModeError::NeedsUpgrade | ModeError::NoDataDir(_))) => {
-                    (StatusCode::CONFLICT, error.to_string())
-                }
+                Err(error @ ModeError::NoDataDir(_)) => (StatusCode::CONFLICT, error.to_string()),
                 Err(error @ ModeError::Unconfirmed) => {
                     (StatusCode::SERVICE_UNAVAILABLE, error.to_string())
                 }

@@ -63,9 +63,6 @@ const REQUESTS_COUNT_MAX: usize = 64;
 const LOG_DELAY: Duration = Duration::from_secs(2);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Number of partitions instead of `auto`, if the cluster version has no reshapes.
-const PARTITIONS_WITHOUT_RESHAPES: u16 = 8;
-
 /// The node exits with this, since others may wait for it to create a cluster.
 const NO_MEMBER_LEFT: &str =
     "removed from the cluster, and no member is left at the known addresses";
@@ -230,7 +227,7 @@ impl Discovery {
     }
 
     /// Queries the nodes that gossip to this address: they expect a member here. Not all of them announce their
-    /// cluster. Those of e9a73d1 never do, and those of 5078941 stop after a refusal.
+    /// cluster. Those of the early 0.1.0 never do, and those of 0.1.0 stop after a refusal.
     async fn query_gossip_senders(&mut self, core: &ControlContext) {
         if self.gossip.is_none() {
             // If the port is in use, the start of gossip reports that.
@@ -453,15 +450,13 @@ fn first_map(
     member: Member,
     epoch: Epoch,
 ) -> Result<ClusterMap, InvariantError> {
-    let can_reshape = Feature::Reshapes.version() <= member.build().version_max;
     let intended = Config::partition_count(config.partitions);
     let count = match intended {
         PartitionCount::Fixed(count) => count,
-        PartitionCount::Auto if can_reshape => 1,
-        PartitionCount::Auto => PARTITIONS_WITHOUT_RESHAPES,
+        PartitionCount::Auto => 1,
     };
     let map = ClusterMap::create(cluster, settings, member, count, epoch)?;
-    if can_reshape { map.with_partitioning(intended, config.virtual_nodes) } else { Ok(map) }
+    map.with_partitioning(intended, config.virtual_nodes)
 }
 
 /// Requests membership. Returns a reason to wait if the request failed temporarily.
@@ -575,12 +570,9 @@ pub(super) async fn start_membership(
     }
     core.shared.cluster_map.adopt(Arc::clone(map));
     let start = || {
-        let (net, maps) = (Arc::clone(&core.shared.net), core.shared.cluster_map.subscribe());
-        let encrypts = move || {
-            maps.borrow().as_ref().is_some_and(|map| map.versions.allows(Feature::EncryptedGossip))
-        };
+        let net = Arc::clone(&core.shared.net);
         let tunnel = Some(links::tunnel(&core.shared));
-        Gossip::start_with_tunnel(net, config.clone(), core.node_meta(), encrypts, tunnel)
+        Gossip::start_with_tunnel(net, config.clone(), core.node_meta(), tunnel)
     };
     let gossip = bind::bind(core.shared.config.peer, start).await?;
     let views = gossip.views();
@@ -604,12 +596,12 @@ pub(super) fn own_member(core: &ControlContext) -> Member {
 
 #[cfg(test)]
 mod tests {
-    use scatterhoard_ring::{Endpoints, VIRTUAL_NODES_DEFAULT};
+    use scatterhoard_ring::Endpoints;
 
     use super::*;
 
     /// The intended and the actual number of partitions, and the points of a node.
-    fn created(partitions: u16, version: &str) -> (PartitionCount, usize, u16) {
+    fn created(partitions: u16) -> (PartitionCount, usize, u16) {
         let addr = SocketAddr::from(([127, 0, 0, 1], 1));
         let member = Member {
             node: NodeId::new(1),
@@ -618,7 +610,7 @@ mod tests {
             endpoints: Endpoints { peer: addr, listen: addr, any_key: addr, http: addr },
             state: MemberState::Active,
             admitted: Epoch::default(),
-            version: version.to_owned(),
+            version: "0.1.1+v1-2".to_owned(),
             hostname: String::new(),
         };
         let config = Config { partitions, virtual_nodes: 5, ..Config::default() };
@@ -639,12 +631,9 @@ mod tests {
     }
 
     #[test]
-    fn auto_starts_with_one_partition_unless_the_cluster_cannot_reshape() {
+    fn auto_starts_with_one_partition() {
         use PartitionCount::{Auto, Fixed};
-        assert_eq!(created(Config::PARTITIONS_AUTO, "0.1.1+v1-2"), (Auto, 1, 5));
-        assert_eq!(created(3, "0.1.1+v1-2"), (Fixed(3), 3, 5));
-        let points = VIRTUAL_NODES_DEFAULT;
-        assert_eq!(created(Config::PARTITIONS_AUTO, "0.1.1+v1-1"), (Fixed(8), 8, points));
-        assert_eq!(created(3, "0.1.1+v1-1"), (Fixed(3), 3, points));
+        assert_eq!(created(Config::PARTITIONS_AUTO), (Auto, 1, 5));
+        assert_eq!(created(3), (Fixed(3), 3, 5));
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use scatterhoard_ring::{Feature, MapChange, PersistenceMode};
+use scatterhoard_ring::{MapChange, PersistenceMode};
 use tokio::time::Instant;
 
 use crate::control::context::ControlContext;
@@ -21,9 +21,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Reason why the mode was not set.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ModeError {
-    /// No effect.
-    #[error("persistence needs cluster version {}: upgrade all nodes, then run `hoard upgrade`", Feature::Persistence.version())]
-    NeedsUpgrade,
     /// No effect.
     #[error("restart these nodes with --data-dir first, one after the other: {}", .0.join(", "))]
     NoDataDir(Vec<String>),
@@ -44,8 +41,6 @@ pub(crate) async fn set_mode(
     let names = Vec::from_iter(map.members_without_folder().map(|member| member.name.clone()));
     if map.persistence.mode == mode {
         return Ok(());
-    } else if !map.versions.allows(Feature::Persistence) {
-        return Err(ModeError::NeedsUpgrade);
     } else if !names.is_empty() {
         return Err(ModeError::NoDataDir(names));
     }
@@ -60,11 +55,7 @@ pub(crate) fn wanted_by_file(core: &ControlContext) -> Option<PersistenceMode> {
     let applies = match core.shared.users.earlier_settings() {
         Some(earlier) => earlier.fsync != Some(own) && own != map.persistence.mode,
         // Without a record, the file may be older than a command, or than the files of other nodes.
-        None => {
-            own > map.persistence.mode
-                && map.members.len() == 1
-                && map.versions.allows(Feature::Persistence)
-        }
+        None => own > map.persistence.mode && map.members.len() == 1,
     };
     applies.then_some(own)
 }

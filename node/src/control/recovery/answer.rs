@@ -190,8 +190,6 @@ pub(crate) async fn query(
     let (answer, ancestry) = tokio::join!(biased; query_copies(core, map, addr), exchange);
     let mut answer = answer?;
     answer.ancestry = match ancestry {
-        // It may be no member, and have an earlier release.
-        Err(CallError::NotExecuted(RpcError::Refused(_))) => None,
         Ok(Some(it)) if it.node != answer.info.node => {
             Err(CallError::Unanswered(RpcError::NoReply))?
         }
@@ -224,11 +222,7 @@ async fn query_copies(
     }
     let sender = discover_request(core);
     if map.versions.allows(Feature::Retiring) {
-        match call(core, addr, FinalsRequest(sender.clone())).await {
-            // It may be no member, and have an earlier release.
-            Err(CallError::NotExecuted(RpcError::Refused(_))) => {}
-            result => return result.map(Answer::from),
-        }
+        return call(core, addr, FinalsRequest(sender)).await.map(Answer::from);
     }
     call(core, addr, FolderRequest(sender)).await
 }

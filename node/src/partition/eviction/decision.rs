@@ -55,8 +55,8 @@ pub(super) struct Facts<'a> {
     pub(super) policy: Policy,
     /// The largest share of an excess that a replica has.
     pub(super) excess_bytes: u64,
-    /// The demands with their ages. `None`: the cluster version has none, and each partition evicts its share.
-    pub(super) demands: Option<&'a [(Duration, NodeDemand)]>,
+    /// The demands with their ages.
+    pub(super) demands: &'a [(Duration, NodeDemand)],
     /// Number of keys that have to be evicted, whether or not memory is missing.
     pub(super) ordered_count: usize,
     pub(super) writes: Writes,
@@ -75,7 +75,7 @@ pub(super) fn decide(facts: Facts<'_>) -> Option<Eviction> {
     if policy == Policy::NoEviction {
         return None;
     }
-    let score_min = demands.map_or(Some(0), |demands| score_min(policy, demands));
+    let score_min = score_min(policy, demands);
     let (bytes, keys_count_max) = match (score_min, excess_bytes, ordered_count) {
         (Some(_), 1.., _) => (excess_bytes.saturating_add(MARGIN_BYTES), KEYS_COUNT_MAX),
         (_, _, 0) => return None,
@@ -133,26 +133,22 @@ mod tests {
         let full = Facts {
             policy: AllKeysLru,
             excess_bytes: KIB,
-            demands: Some(&cold),
+            demands: &cold,
             ordered_count: 0,
             writes: entry(2),
         };
         let lowered = Facts { excess_bytes: 9000 * KIB, ..full };
-        let ordered = Facts { demands: Some(&random), ordered_count: 600, ..full };
+        let ordered = Facts { demands: &random, ordered_count: 600, ..full };
         let any = u64::MAX / KIB;
         // The minimum score, KiB to free, KiB to free in any case, and the number of keys.
         for (facts, expected) in [
             (full, Some((7, 65, 3, 512))),
             (Facts { writes: unlogged(2), ..full }, Some((7, 65, 0, 512))),
             (Facts { excess_bytes: 0, ..full }, None),
-            (Facts { demands: Some(&[]), ..full }, None),
-            (Facts { demands: Some(&expired), ..full }, None),
-            (Facts { demands: Some(&aging), ..full }, None),
-            (
-                Facts { demands: Some(&aging), policy: AllKeysAdaptive, ..full },
-                Some((9, 65, 3, 512)),
-            ),
-            (Facts { demands: None, ..full }, Some((0, 65, 3, 512))),
+            (Facts { demands: &[], ..full }, None),
+            (Facts { demands: &expired, ..full }, None),
+            (Facts { demands: &aging, ..full }, None),
+            (Facts { demands: &aging, policy: AllKeysAdaptive, ..full }, Some((9, 65, 3, 512))),
             (Facts { writes: entry(5000), ..lowered }, Some((7, 9064, 384, 512))),
             (Facts { writes: unlogged(15), ..lowered }, None),
             (Facts { writes: unlogged(16), ..lowered }, Some((7, 128, 0, 512))),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use scatterhoard_replication::MemoryPressure;
 use scatterhoard_replication::failpoints::{self, TraceEvent};
-use scatterhoard_ring::{Feature, NodeId, PartitionId, ReplicaId};
+use scatterhoard_ring::{NodeId, PartitionId, ReplicaId};
 use scatterhoard_store::{Policy, Store, UnixMillis, Victim};
 use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
@@ -164,12 +164,10 @@ impl Partition {
         }
         let now = Instant::now();
         let policy = core.policy_of(self.id.database());
-        let has_demands = core.shared.allows(Feature::NodeEviction);
         let mut by_node = self.demands.by_node.lock();
         by_node.retain(|_, (at, _)| now - *at < DEMAND_TIMEOUT);
         let demands = Vec::from_iter(by_node.values().map(|&(at, demand)| (now - at, demand)));
-        let demands = has_demands.then_some(&demands[..]);
-        let facts = Facts { policy, excess_bytes, demands, ordered_count, writes };
+        let facts = Facts { policy, excess_bytes, demands: &demands, ordered_count, writes };
         Some((policy, decision::decide(facts)?))
     }
 

@@ -45,9 +45,9 @@ layout! {
         reply_bytes: u32,
     }
 
-    /// An [`Outcome`]. The number 4 is [`CONTINUED`], and higher ones need cluster version 2.
+    /// An [`Outcome`]. The number 4 is [`CONTINUED`].
     enum Status {
-        /// A reply in the form of [`version_1`].
+        /// A reply in the form of [`version_1`]. Release 0.1.5 sends it before it has a cluster map.
         Untyped = 0,
         NotDone = 1,
         InDoubt = 2,
@@ -76,17 +76,9 @@ layout! {
     }
 }
 
-/// The form of the outcomes in a response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OutcomeForm {
-    /// That of [`version_1`], which every node reads.
-    Untyped,
-    Typed,
-}
-
 /// The outcomes and replies of the first commands of a request. The others were not executed.
+#[derive(Default)]
 pub(crate) struct ForwardResponse {
-    form: OutcomeForm,
     /// The response up to the end of the last large reply, which is not copied.
     parts: Vec<Bytes>,
     /// The rest of the response.
@@ -94,10 +86,6 @@ pub(crate) struct ForwardResponse {
 }
 
 impl ForwardResponse {
-    pub(crate) fn new(form: OutcomeForm) -> Self {
-        Self { form, parts: Vec::new(), bytes: BytesMut::new() }
-    }
-
     /// Returns true if it has a large reply, or this many bytes.
     pub(crate) fn is_full(&self, bytes_max: usize) -> bool {
         self.bytes.len() >= bytes_max || !self.parts.is_empty()
@@ -114,22 +102,12 @@ impl ForwardResponse {
 
     /// Adds the outcome of the next command. Its reply is taken from the start of `replies`.
     pub(crate) fn push(&mut self, outcome: Outcome, replies: &mut Bytes, reply_bytes: usize) {
-        let reply = &replies[..reply_bytes];
-        let (status, translated) = match (outcome, self.form) {
-            (Outcome::Done(_), OutcomeForm::Untyped) => {
-                (Status::Untyped, version_1::escaped(reply))
-            }
-            (Outcome::Redirect(slot), OutcomeForm::Untyped) => {
-                (Status::Untyped, version_1::redirection(slot).into())
-            }
-            _ => (Status::of(outcome), reply.into()),
-        };
-        let length = u32::try_from(translated.len()).expect("replies are limited below 4 GiB");
-        ReplyHead { status, reply_bytes: length }.write_to(&mut self.bytes);
-        if matches!(translated, Cow::Borrowed(_)) && reply_bytes > LARGE_REPLY_BYTES {
+        let length = u32::try_from(reply_bytes).expect("replies are limited below 4 GiB");
+        ReplyHead { status: Status::of(outcome), reply_bytes: length }.write_to(&mut self.bytes);
+        if reply_bytes > LARGE_REPLY_BYTES {
             self.parts.extend([self.bytes.split().freeze(), replies.split_to(reply_bytes)]);
         } else {
-            self.bytes.extend_from_slice(&translated);
+            self.bytes.extend_from_slice(&replies[..reply_bytes]);
             replies.advance(reply_bytes);
         }
     }
@@ -152,7 +130,7 @@ impl ForwardResponse {
         self.parts
     }
 
-    /// Decodes the response to this many commands, in either form.
+    /// Decodes the response to this many commands.
     pub(super) fn decode(response: &Bytes, count: usize) -> Option<(Response, Lookups)> {
         let mut lookups = Lookups::NONE;
         let mut times = Vec::new();
@@ -210,8 +188,8 @@ mod tests {
 
     const ERROR: Outcome = Outcome::Done(ReplyKind::Error(ErrorKind::Other));
 
-    fn encode(form: OutcomeForm, outcome: Outcome, reply: &'static [u8]) -> Bytes {
-        let mut response = ForwardResponse::new(form);
+    fn encode(outcome: Outcome, reply: &'static [u8]) -> Bytes {
+        let mut response = ForwardResponse::default();
         response.push(outcome, &mut Bytes::from_static(reply), reply.len());
         response.into_parts().concat().into()
     }
@@ -219,7 +197,7 @@ mod tests {
     #[test]
     fn the_text_of_a_reply_does_not_change_a_typed_outcome() {
         for text in [&b"-HOARD.REDIRECT 1\r\n"[..], b"-CLUSTERDOWN x\r\n", b"-INDOUBT x\r\n"] {
-            let decoded = ForwardResponse::decode(&encode(OutcomeForm::Typed, ERROR, text), 2);
+            let decoded = ForwardResponse::decode(&encode(ERROR, text), 2);
             assert_eq!(
                 decoded.unwrap().0.replies,
                 [(ERROR, text.into()), (Outcome::NotDone, Bytes::new())]
@@ -228,32 +206,32 @@ mod tests {
     }
 
     #[test]
-    fn all_outcomes_arrive_in_both_forms() {
+    fn all_outcomes_arrive() {
         let busy = Outcome::Done(ReplyKind::Error(ErrorKind::Busy));
-        for form in [OutcomeForm::Untyped, OutcomeForm::Typed] {
-            for (outcome, reply) in [
-                (Outcome::Done(ReplyKind::Value), &b"+OK\r\n"[..]),
-                (Outcome::Done(ReplyKind::Null), b"_\r\n"),
-                (Outcome::Done(ReplyKind::Zero), b":0\r\n"),
-                (busy, b"-BUSY x\r\n"),
-                (ERROR, b"-HOARD.REDIRECT 1\r\n"),
-                (Outcome::Redirect(Slot::FIRST), b""),
-                (Outcome::NotDone, b""),
-                (Outcome::Cancelled, b""),
-                (Outcome::InDoubt, b""),
-            ] {
-                let encoded = encode(form, outcome, reply);
-                assert_eq!(
-                    ForwardResponse::decode(&encoded, 1).unwrap().0.replies[0].0,
-                    outcome,
-                    "{form:?}"
-                );
-                assert!(
-                    form == OutcomeForm::Typed || encoded[0] < 4,
-                    "version 1 reads {outcome:?}"
-                );
-                assert_eq!(ForwardResponse::decode(&encoded.slice(..encoded.len() - 1), 1), None);
-            }
+        for (outcome, reply) in [
+            (Outcome::Done(ReplyKind::Value), &b"+OK\r\n"[..]),
+            (Outcome::Done(ReplyKind::Null), b"_\r\n"),
+            (Outcome::Done(ReplyKind::Zero), b":0\r\n"),
+            (busy, b"-BUSY x\r\n"),
+            (ERROR, b"-HOARD.REDIRECT 1\r\n"),
+            (Outcome::Redirect(Slot::FIRST), b""),
+            (Outcome::NotDone, b""),
+            (Outcome::Cancelled, b""),
+            (Outcome::InDoubt, b""),
+        ] {
+            let encoded = encode(outcome, reply);
+            assert_eq!(ForwardResponse::decode(&encoded, 1).unwrap().0.replies[0].0, outcome);
+            assert_eq!(ForwardResponse::decode(&encoded.slice(..encoded.len() - 1), 1), None);
         }
+    }
+
+    #[test]
+    fn an_untyped_reply_gets_its_outcome_from_its_text() {
+        let response = Bytes::from_static(b"\0\0\0\0\x09-BUSY x\r\n");
+        let busy = Outcome::Done(ReplyKind::Error(ErrorKind::Busy));
+        assert_eq!(
+            ForwardResponse::decode(&response, 1).unwrap().0.replies,
+            [(busy, "-BUSY x\r\n".into())]
+        );
     }
 }

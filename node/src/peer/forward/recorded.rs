@@ -5,7 +5,7 @@ use scatterhoard_recorded::{Transcript, assert_all_occur};
 use scatterhoard_ring::Slot;
 
 use super::CommandTime;
-use super::message::{ForwardResponse, OutcomeForm};
+use super::message::ForwardResponse;
 use crate::outcome::ErrorKind::*;
 use crate::outcome::Outcome::{self, Cancelled, Done, NotCommitted, NotDone, Redirect};
 use crate::outcome::ReplyKind::{Error, Null, Value, Zero};
@@ -15,7 +15,7 @@ use crate::stats::Lookups;
 fn messages_are_those_of_0_1_1() {
     let mut transcript = Transcript::open("0.1.1/outcomes.txt");
     let encode = |(outcome, reply): &(Outcome, Bytes)| {
-        let mut response = ForwardResponse::new(OutcomeForm::Typed);
+        let mut response = ForwardResponse::default();
         response.push(*outcome, &mut reply.clone(), reply.len());
         response.into_parts().concat()
     };
@@ -54,7 +54,7 @@ fn messages_are_those_of_0_1_1() {
 #[test]
 fn hits_and_misses_are_those_of_0_1_4() {
     let encode = |lookups: &Lookups| {
-        let mut response = ForwardResponse::new(OutcomeForm::Typed);
+        let mut response = ForwardResponse::default();
         response.push(Done(Null), &mut "_\r\n".into(), 3);
         response.push_lookups(*lookups);
         response.into_parts().concat()
@@ -71,7 +71,7 @@ fn hits_and_misses_are_those_of_0_1_4() {
 #[test]
 fn times_of_commands_are_those_of_0_1_5() {
     let encode = |time: &CommandTime| {
-        let mut response = ForwardResponse::new(OutcomeForm::Typed);
+        let mut response = ForwardResponse::default();
         response.push(Done(Null), &mut "_\r\n".into(), 3);
         response.push_time(*time);
         response.into_parts().concat()

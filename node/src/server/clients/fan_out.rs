@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use scatterhoard_ring::{Feature, Member};
+use scatterhoard_ring::Member;
 use tokio::time::Instant;
 
 use super::message::{Action, ClientsRequest, Condition};
@@ -25,10 +25,9 @@ pub(crate) struct Affected {
     pub(crate) silent_members: Vec<String>,
 }
 
-/// The other members in a scope. There are none until the cluster version allows these requests.
+/// The other members in a scope.
 pub(crate) fn other_members(core: &ServerContext, scope: Scope) -> Vec<Member> {
-    let has_others = scope == Scope::Cluster && core.shared.allows(Feature::OneServer);
-    if has_others { metadata::other_members(&core.control) } else { Vec::new() }
+    if scope == Scope::Cluster { metadata::other_members(&core.control) } else { Vec::new() }
 }
 
 /// The lines of the clients by their ids, without members that do not answer. `None`: they take too much memory.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::{Feature, NodeId};
+use scatterhoard_ring::NodeId;
 use scatterhoard_store::RequestId;
 use scatterhoard_wire::layout;
 use tokio::sync::mpsc;
@@ -141,7 +141,6 @@ pub(crate) async fn fetch_calls(
     replies: &Replies,
 ) {
     if !core.clients.monitors.serves_cluster()
-        || !core.shared.allows(Feature::OneServer)
         || core.shared.peers.is_unresponsive(node)
         || !replies.iter().any(|(outcome, _)| matches!(outcome, Outcome::Done(_)))
     {

@@ -6,7 +6,7 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use scatterhoard_command::acl::{DEFAULT_USER, Selector, User, UserError, UserTable};
 use scatterhoard_command::{AclCommand, resolve_name};
 use scatterhoard_resp::{Args, Encoder};
-use scatterhoard_ring::{ClusterMap, Feature};
+use scatterhoard_ring::ClusterMap;
 use tracing::info;
 
 use super::metadata_change::{self, ChangeError};
@@ -156,9 +156,6 @@ impl ConnectionState {
             // The command was checked with the provisional user.
             if !was_known {
                 return Err(ErrorReply::ClusterDown.into());
-            }
-            if !map.versions.allows(Feature::Users) {
-                return Err(ErrorReply::NeedsUpgrade(Feature::Users).into());
             }
             let before = shared.users.in_effect(&map);
             let mut table = before.clone();

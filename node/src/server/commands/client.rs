@@ -15,9 +15,6 @@ use crate::server::context::ServerContext;
 /// Maximum duration of a pause. A longer one is a mistake.
 const PAUSE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-const NO_TOUCH_NEEDS_UPGRADE: &str =
-    "CLIENT NO-TOUCH needs cluster version 2: upgrade all nodes, then run `hoard upgrade`";
-
 const NEAR_WRONG_PORT: &str = "CLIENT NEAR is for the any-key port: on this one every read is \
     served by the leader of its key";
 
@@ -71,9 +68,6 @@ impl ConnectionState {
             ClientCommand::NoEvict { on } => {
                 self.client.set_no_evict(on);
                 reply.ok();
-            }
-            ClientCommand::NoTouch { on: true } if self.needs_upgrade() => {
-                self.put_error(&mut reply, &CommandError::Unsupported(NO_TOUCH_NEEDS_UPGRADE));
             }
             ClientCommand::NoTouch { on } => {
                 self.client.set_no_touch(on);

@@ -87,7 +87,7 @@ async fn retry_of(core: &ServerContext, mode: PersistenceMode) -> Option<Persist
     match Box::pin(persistence_mode::set_mode(&core.control, mode)).await {
         Ok(()) => {}
         Err(ModeError::Unconfirmed) => return Some(mode),
-        Err(error @ (ModeError::NeedsUpgrade | ModeError::NoDataDir(_))) => {
+        Err(error @ ModeError::NoDataDir(_)) => {
             warn!(%mode, %error, "the mode of persistence of the configuration file does NOT apply yet");
         }
     }
@@ -126,8 +126,6 @@ pub(super) async fn commit_users(core: &ServerContext) -> Result<(), ChangeError
         let (table, replaces) = (users.with_edits(&map), map.users.epoch);
         if table == UserTable::decode(&map.users.encoded) {
             return Ok(None);
-        } else if !map.versions.allows(Feature::Users) {
-            return Err(ErrorReply::NeedsUpgrade(Feature::Users).into());
         }
         Ok(Some(MetadataAction::SetUsers { replaces, encoded: table.encode()? }))
     };

@@ -77,10 +77,6 @@ pub(crate) enum ExportError {
     NoLeader(String),
     #[error("the export lost a leader in the middle of a large value; try again")]
     Interrupted,
-    #[error(
-        "an export from several nodes needs cluster version 2: upgrade all nodes, then run `hoard upgrade`"
-    )]
-    NeedsUpgrade,
     #[error("the export has ended, because it was not read for a minute or the node stops")]
     Abandoned,
     #[error("the backup was interrupted: {0}")]

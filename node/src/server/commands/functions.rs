@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use scatterhoard_command::{CommandError, FunctionCommand, LoadPolicy};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{ClusterMap, Feature, Libraries};
-use scatterhoard_script::{Library, needs_patched_lua};
+use scatterhoard_ring::{ClusterMap, Libraries};
+use scatterhoard_script::Library;
 use scatterhoard_store::dump::{dump_functions, restore_functions};
 use tokio::time::Instant;
 
@@ -100,10 +100,6 @@ async fn load_all(
         return Err(ChangeError::Cluster(ErrorReply::OutOfMemory(FullMembers::own(&core.shared))));
     }
     check_size(&sources)?;
-    // A node that cannot compile a library would remove it with its next change.
-    if !core.shared.allows(Feature::PatchedLua) && sources.iter().any(|it| needs_patched_lua(it)) {
-        return Err(ChangeError::Cluster(ErrorReply::NeedsUpgrade(Feature::PatchedLua)));
-    }
     core.scripts
         .compile_in_background(move || sources.iter().map(|source| load(source)).collect())
         .await

@@ -22,7 +22,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use scatterhoard_cluster::Target;
 use scatterhoard_command::{Command, CommandError, encode_error};
-use scatterhoard_ring::{Database, DatabaseSlot, Feature, Slot};
+use scatterhoard_ring::{Database, DatabaseSlot, Slot};
 use scatterhoard_store::{MoveDecision, MoveLock, ReplaceCause, Store, Write};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -89,10 +89,7 @@ async fn request_move(
     }
     let request = |database, action| Request { database, key: Bytes::copy_from_slice(key), action };
     // A key must not be locked for a target that is known to be unavailable.
-    let mut response = match core.shared.allows(Feature::KeyMoves) {
-        true => call_with_retries(core, &request(to, Action::Probe)).await,
-        false => Response::error(&ErrorReply::NeedsUpgrade(Feature::KeyMoves)),
-    };
+    let mut response = call_with_retries(core, &request(to, Action::Probe)).await;
     if matches!(response, Response::Ready) {
         let (mut guard, routes) =
             (WriteGuard::new(&core.invalidation), core.partitions.routing.load());
@@ -211,7 +208,6 @@ fn execute<'a>(
         };
         let rejection = partition.admit_synced(&write).err();
         match (action, rejection) {
-            _ if !core.shared.allows(Feature::KeyMoves) => Response::Retry,
             (Action::Probe | Action::Move { .. }, Some(error)) => Response::error(&error.into()),
             (Action::Probe, None) => probe(core, partition, &key).await,
             (Action::Move { to }, None) => {

@@ -4,8 +4,7 @@
 //! read, and deleted only if it has not changed. After any failure, a key is here, at the target, or at both.
 //!
 //! Each call opens its own connection from the node of the client, so `KEYS` is faster for many keys. The timeout is at
-//! most an hour. In the other direction, a Redis Cluster sends `RESTORE-ASKING`. During an upgrade, that fails without
-//! effect for keys whose leader has an earlier release.
+//! most an hour. In the other direction, a Redis Cluster sends `RESTORE-ASKING`.
 
 mod source;
 mod target;

@@ -21,7 +21,7 @@ impl ConnectionState {
 
     /// Makes the client a monitor of the nodes in its current scope.
     pub(super) async fn monitor_scope(&mut self) -> Result<(), TooManyMonitors> {
-        let scope = if self.needs_upgrade() { Scope::Node } else { self.scope() };
+        let scope = self.scope();
         self.core.clients.monitors.add(&self.client.subscriber, scope)?;
         self.client.set_monitor(true);
         self.feed_readers = match scope {

@@ -7,7 +7,7 @@ use super::{ConnectionState, NextAction};
 use crate::server::clients::fan_out::{self, Affected};
 use crate::server::clients::message::{Action, ClientsRequest, Condition};
 use crate::server::errors::ErrorReply;
-use crate::server::execute::reply_size::reply_bytes_max;
+use crate::server::execute::reply_size::fits;
 
 /// The two forms of `CLIENT KILL`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl ConnectionState {
             ClientFilter::All | ClientFilter::Kind(_) => by_id.values().collect(),
         };
         let bytes: usize = lines.iter().map(|line| line.len() + 1).sum();
-        if bytes > reply_bytes_max(&self.core, self.origin) {
+        if !fits(bytes) {
             return self.reject(&ErrorReply::ReplyTooBig, out);
         }
         let text: String = lines.into_iter().flat_map(|line| [line.as_str(), "\n"]).collect();

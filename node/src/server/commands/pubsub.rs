@@ -15,7 +15,7 @@ use crate::pubsub::{Matcher, Name, SLICE_WORK_MAX, Scope, Version};
 use crate::server::context::Route;
 use crate::server::dispatch::messages::{check_route, slot_of};
 use crate::server::errors::{ErrorReply, put_error_reply};
-use crate::server::execute::reply_size::reply_bytes_max;
+use crate::server::execute::reply_size::fits;
 
 /// First words of the confirmations, for each kind of topic.
 const SUBSCRIBED: [&str; 3] = ["subscribe", "psubscribe", "ssubscribe"];
@@ -151,7 +151,7 @@ impl ConnectionState {
             PubSubQuery::Channels { kind, pattern } => {
                 let names = self.list_topics(kind, pattern).await;
                 let bytes: usize = names.iter().map(|name| name.len()).sum();
-                if bytes > reply_bytes_max(&self.core, self.origin) {
+                if !fits(bytes) {
                     return self.reject(&ErrorReply::ReplyTooBig, out);
                 }
                 reply.bulk_array(&names);

@@ -9,7 +9,6 @@ use std::sync::atomic::AtomicBool;
 
 use scatterhoard_command::{Command, SessionCommand, TrackingOptions};
 use scatterhoard_resp::{Args, Encoder};
-use scatterhoard_ring::Feature;
 
 use super::ConnectionState;
 use crate::invalidation::tracking::{
@@ -17,7 +16,6 @@ use crate::invalidation::tracking::{
 };
 use crate::origin::Origin;
 use crate::server::clients::ids;
-use crate::server::errors::{ErrorReply, put_error_reply};
 use crate::server::request::RequestContext;
 
 /// Maximum number of broadcast prefixes of one client: each is compared with all others, and every write is
@@ -122,10 +120,6 @@ impl ConnectionState {
         options: &TrackingOptions<'_>,
         reply: &mut Encoder<'_>,
     ) {
-        if self.origin == Origin::AnyKey && self.needs_upgrade() {
-            self.count_error_reply(b"-UPGRADE \r\n");
-            return put_error_reply(reply, &ErrorReply::NeedsUpgrade(Feature::OneServer));
-        }
         match self.tracker_for(options).await {
             Ok(tracker) => {
                 self.caching = false;

@@ -20,7 +20,7 @@ use super::batch::{Batch, Queued};
 use crate::invalidation::tracking::relay;
 use crate::origin::Origin;
 use crate::outcome::Outcome;
-use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse, OutcomeForm};
+use crate::peer::forward::message::{CancelRequest, ForwardRequest, ForwardResponse};
 use crate::peer::forward::{CommandTime, REPLIES_BYTES_MAX, Senders, deadline_after};
 use crate::server::context::ServerContext;
 use crate::server::execute::job_request::{JobRequest, Request};
@@ -85,23 +85,15 @@ async fn respond(
     respond_by: Instant,
 ) {
     let mut execution = pin!(execution);
-    let is_late = async {
-        sleep_until(respond_by).await;
-        if !core.shared.allows(Feature::LongCommands) {
-            std::future::pending().await
-        }
-    };
     let mut parts = tokio::select! {
         biased;
         parts = &mut execution => parts,
-        () = is_late => return Box::pin(continued::serve(core, (key, responder), execution)).await,
+        () = sleep_until(respond_by) => return Box::pin(continued::serve(core, (key, responder), execution)).await,
     };
     if parts.len() == 1 {
         responder.send(parts.remove(0));
-    } else if core.shared.allows(Feature::LongCommands) {
-        Box::pin(continued::serve(core, (key, responder), std::future::ready(parts))).await;
     } else {
-        responder.send(parts.concat().into());
+        Box::pin(continued::serve(core, (key, responder), std::future::ready(parts))).await;
     }
 }
 
@@ -113,7 +105,7 @@ async fn execute(
     body: &[u8],
 ) -> Vec<Bytes> {
     let mut decoder = decoder(core);
-    let mut replies = ForwardedReplies::new(core);
+    let mut replies = ForwardedReplies::default();
     let mut options = ReceivedOptions { sender, user: None };
     let (mut at, mut prefetched, mut has_writes) = (0, 0, false);
     batch.begin();
@@ -182,6 +174,7 @@ fn decoder(core: &ServerContext) -> Decoder {
     })
 }
 
+#[derive(Default)]
 struct ForwardedReplies {
     response: ForwardResponse,
     /// True if a command was not executed. Then no later command may be executed, to keep the order.
@@ -191,12 +184,6 @@ struct ForwardedReplies {
 }
 
 impl ForwardedReplies {
-    fn new(core: &ServerContext) -> Self {
-        let is_typed = core.shared.allows(Feature::TypedOutcomes);
-        let form = if is_typed { OutcomeForm::Typed } else { OutcomeForm::Untyped };
-        Self { response: ForwardResponse::new(form), refused: false, has_failed: false }
-    }
-
     /// Returns true if no more commands may be executed, because of the order or of the size of the response. After a
     /// long command, the sender retries the others with a new deadline.
     fn must_stop(&self, deadline: Instant) -> bool {

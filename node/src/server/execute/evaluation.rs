@@ -23,7 +23,7 @@ use tokio::time::Instant;
 pub(crate) use self::commands::{check_keyspace_command, put_page, put_time};
 use super::job_request::{Body, JobRequest};
 use super::local_read::Room;
-use super::reply_size::{JobReplies, expanded_bytes_max, reply_bytes_max};
+use super::reply_size::{JobReplies, REPLY_BYTES_MAX, expanded_bytes_max};
 use super::result::{CommandResult, Message};
 use super::round::{READY_BYTES_MAX, Round};
 use super::script_user::ScriptUser;
@@ -443,8 +443,7 @@ impl<'e> Evaluator<'e> {
             deadline,
             long_time: Duration::ZERO,
             value_bytes_max: job.core.shared.value_bytes_max(),
-            reply_bytes_max: reply_bytes_max(&job.core, job.caller.origin)
-                .min(expanded_bytes_max(&job.core)),
+            reply_bytes_max: REPLY_BYTES_MAX.min(expanded_bytes_max(&job.core)),
             replies: job.replies.as_ref(),
             slot: None,
             may_span_slots: false,

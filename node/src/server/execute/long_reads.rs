@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use scatterhoard_command::{Command, OwnedCommand};
 use scatterhoard_resp::{Args, Protocol};
-use scatterhoard_store::{DetachedKeys, Read};
+use scatterhoard_store::{DetachedKeys, LONG_REPLY_BYTES_MAX, Read};
 use tokio::sync::Semaphore;
 
 use super::local_read::{Room, admit};
@@ -45,7 +45,6 @@ pub(crate) struct LongRead {
     keys: DetachedKeys,
     request: OwnedCommand,
     protocol: Protocol,
-    reply_bytes_max: usize,
 }
 
 impl LongRead {
@@ -54,10 +53,9 @@ impl LongRead {
         core: &Arc<ServerContext>,
         (keys, args): (DetachedKeys, Args<'_>),
         protocol: Protocol,
-        reply_bytes_max: usize,
     ) -> Self {
         let request = OwnedCommand::parse(args, core.shared.wall.now());
-        Self { core: Arc::clone(core), keys, request, protocol, reply_bytes_max }
+        Self { core: Arc::clone(core), keys, request, protocol }
     }
 
     /// Returns the encoded reply. The copies are dropped on the other thread.
@@ -83,7 +81,7 @@ impl LongRead {
         let Ok(Command::Read(read)) = self.request.command() else {
             unreachable!("it was parsed as a read");
         };
-        let Some(_share) = reserve_expansion(&self.core, &self.keys, read, self.reply_bytes_max)
+        let Some(_share) = reserve_expansion(&self.core, &self.keys, read, LONG_REPLY_BYTES_MAX)
         else {
             return Some(Err(ErrorReply::ReplyTooBig));
         };
@@ -92,7 +90,7 @@ impl LongRead {
             None => self.keys.read(read),
         };
         let bytes = measured.1;
-        let room_for = |bytes| Room::enough_if(bytes <= self.reply_bytes_max);
+        let room_for = |bytes| Room::enough_if(bytes <= LONG_REPLY_BYTES_MAX);
         let Ok(reply) = admit(&self.core, read, measured, room_for) else {
             return Some(Err(ErrorReply::ReplyTooBig));
         };

@@ -4,47 +4,23 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use scatterhoard_ring::Feature;
 use scatterhoard_store::LONG_REPLY_BYTES_MAX;
 
 use super::round::{READY_BYTES_MAX, Round};
-use crate::origin::Origin;
-#[cfg(doc)]
-use crate::peer::forward::REPLIES_BYTES_MAX;
 use crate::server::context::ServerContext;
 
 /// Maximum size of a reply that is computed on the event loop or by a job. It is the size that
 /// [`ReplyLimits`](scatterhoard_resp::ReplyLimits) allows to a client library. The memory that a node has
 /// besides its keys is enough for a few such clients at once.
-const REPLY_BYTES_MAX: usize = 256 << 20;
-
-/// Maximum size of one reply to a peer of version 1, in addition to its value. The same message may contain
-/// [`REPLIES_BYTES_MAX`] of earlier replies, and those of a batch. Together they fit into a message, which
-/// may be 16 MiB larger than a value.
-const PEER_REPLY_EXTRA_BYTES: usize = 8 << 20;
+pub(crate) const REPLY_BYTES_MAX: usize = 256 << 20;
 
 /// A request may expand this much in addition to half of `maxmemory`. With the buffers that were just freed, it can take four times as much.
 const EXPANDED_EXTRA_BYTES: usize = 32 << 20;
 
-/// Returns true if a reply of this size may be sent on this port.
+/// Returns true if a reply of this size may be sent, unless it is that of a long read.
 #[inline]
-pub(crate) fn fits(core: &ServerContext, origin: Origin, bytes: usize) -> bool {
-    bytes <= PEER_REPLY_EXTRA_BYTES || bytes <= reply_bytes_max(core, origin)
-}
-
-/// Maximum size of the reply to one command on this port, unless it is a long read.
-pub(crate) fn reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
-    long_reply_bytes_max(core, origin).min(REPLY_BYTES_MAX)
-}
-
-/// Maximum size of the reply to one long read on this port.
-pub(crate) fn long_reply_bytes_max(core: &ServerContext, origin: Origin) -> usize {
-    match origin {
-        Origin::Peer if !core.shared.allows(Feature::LongCommands) => {
-            (core.shared.value_bytes_max() + PEER_REPLY_EXTRA_BYTES).min(REPLY_BYTES_MAX)
-        }
-        Origin::Cluster | Origin::AnyKey | Origin::Peer => LONG_REPLY_BYTES_MAX,
-    }
+pub(crate) fn fits(bytes: usize) -> bool {
+    bytes <= REPLY_BYTES_MAX
 }
 
 /// Maximum plain size of the strings that one request collects. The machine was chosen for `maxmemory`, which limits plain values by

@@ -11,7 +11,7 @@
 
 use scatterhoard_command::{ClientCommand, Command, SessionCommand};
 use scatterhoard_resp::{Args, Encoder, Protocol};
-use scatterhoard_ring::{Epoch, Feature, Generation, NodeId, PartitionId};
+use scatterhoard_ring::{Epoch, Generation, NodeId, PartitionId};
 use scatterhoard_wire::field::Field;
 
 use super::Pipeline;
@@ -43,8 +43,7 @@ impl Pipeline {
         job: Option<&JobRequest>,
     ) {
         let requester = context.requester;
-        if requester.no_touch && self.requests.is_empty() && core.shared.allows(Feature::OneServer)
-        {
+        if requester.no_touch && self.requests.is_empty() {
             self.put_marker(&[b"CLIENT", b"NO-TOUCH", b"ON"]);
         }
         let tracking = relay::mark(&core.invalidation, (partition, self.node), requester);

@@ -15,9 +15,7 @@ use super::map::Entry;
 use super::replies::{bulk, integer};
 use crate::log::write_codec::logged;
 use crate::offload::work::ReadCost;
-use crate::operation::description::{
-    ReadDescription, Version, WriteDescription, write_description,
-};
+use crate::operation::description::{ReadDescription, WriteDescription, write_description};
 use crate::operation::keys::Operands;
 use crate::operation::limits::Limits;
 use crate::table::item::ValueKind;
@@ -93,18 +91,18 @@ impl<'a> Derivation<'a> {
     /// Describes the write that stores the result under the key `to`.
     #[inline(always)]
     pub(super) fn describe(&self, to: &'a [u8]) -> WriteDescription<'_, 'a> {
-        let (elements_count, version) = match self {
+        let elements_count = match self {
             Self::CombineSets { .. }
             | Self::CombineSortedSets { .. }
             | Self::GeoSearch { .. }
-            | Self::Sort { .. } => (0, Version::First),
-            Self::Range { selection, .. } => (0, selection.bounds.version()),
-            Self::Sorted { elements } => (elements.len(), Version::First),
+            | Self::Sort { .. }
+            | Self::Range { .. } => 0,
+            Self::Sorted { elements } => elements.len(),
         };
         write_description! {
             keys: Derived { to, sources: self.keys(), cause: ReplaceCause::Store { command: self.command() } },
             value: Examined, memory: Needed,
-            changed: Always, events: Own, cost: Stored { elements_count }, version: version,
+            changed: Always, events: Own, cost: Stored { elements_count }, version: First,
         }
     }
 

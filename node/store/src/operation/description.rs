@@ -181,7 +181,7 @@ impl<'r, 'a> Changed<'r, 'a> {
 /// The cluster version from which all members can apply a write.
 #[derive(Clone, Copy)]
 pub(crate) enum Version<'a> {
-    /// Only for the writes of the first version.
+    /// Only for the writes that the oldest supported version has.
     First,
     Needs(Feature),
     /// That of this encoded request to a bucket.
@@ -216,11 +216,8 @@ impl<'a> Write<'a> {
         match self.describe().version {
             Version::First => None,
             Version::Needs(feature) => Some(feature),
-            Version::OfRequest(request) if RequestV2::needs_version_5(request) => {
-                Some(Feature::RowWrites)
-            }
             Version::OfRequest(request) => {
-                RequestV2::needs_version_2(request).then_some(Feature::PendingRequestV2)
+                RequestV2::needs_version_5(request).then_some(Feature::RowWrites)
             }
         }
     }

@@ -262,7 +262,7 @@ impl<'a> Write<'a> {
                 keys: One(key), value: Examined, memory: Needed,
                 changed: Always, events: Computed(('g', "restore")),
                 cost: if let RestoredValue::Dump(payload) = value { Restored(payload) } else { Short },
-                version: Needs(Feature::Persistence),
+                version: First,
             },
             Self::AcquireLease { key, .. } => write_description! {
                 keys: Leased(key), value: Returned, memory: Needed,
@@ -305,7 +305,7 @@ impl<'a> Write<'a> {
             },
             Self::RecordMove { key, .. } => write_description! {
                 keys: Bucket(key), value: Ignored, memory: NotNeeded,
-                changed: Never, events: Nothing, cost: Short, version: Needs(Feature::KeyMoves),
+                changed: Never, events: Nothing, cost: Short, version: First,
             },
             Self::RecordUses { .. } => write_description! {
                 keys: All(&[]), value: Ignored, memory: NotNeeded,

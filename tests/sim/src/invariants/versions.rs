@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use scatterhoard_replication::failpoints::{Payload, TraceEvent};
-use scatterhoard_ring::{ClusterMap, ClusterVersion, Epoch, Feature, GroupId};
-use scatterhoard_store::{EntryVersion, LogEntry, LoggedStep};
+use scatterhoard_ring::{ClusterMap, ClusterVersion, Epoch, GroupId};
+use scatterhoard_store::{LogEntry, LoggedStep};
 
 use super::{Invariant, ProcessId};
 
@@ -38,14 +38,11 @@ impl Invariant for Versions {
             && self.check_supported(process, ClusterVersion::LATEST).is_err()
             && let Ok(entry) = LogEntry::parse(entry)
         {
-            let of_steps = entry.steps().filter_map(|step| match step {
+            let mut features = entry.steps().filter_map(|step| match step {
                 Ok(LoggedStep::Write(step)) => step.write.feature(),
                 Ok(_) | Err(_) => None,
             });
-            let of_entry = (entry.version() == EntryVersion::V2).then_some(Feature::LongCommands);
-            return of_steps
-                .chain(of_entry)
-                .try_for_each(|it| self.check_supported(process, it.version()));
+            return features.try_for_each(|it| self.check_supported(process, it.version()));
         }
         map_of(event).map_or(Ok(()), |map| self.check_supported(process, map.versions.required))
     }

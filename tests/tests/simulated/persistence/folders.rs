@@ -320,7 +320,7 @@ fn a_folder_of_another_cluster_is_refused() {
 fn a_release_below_the_required_version_refuses_the_folder() {
     let mut it = Scenario::new(1, Always);
     it.end(&[1], Stop);
-    it.cluster.install(1, ClusterVersion::FIRST, None);
+    it.cluster.install(1, ClusterVersion::OLDEST, None);
     it.start(&[1]);
     it.assert_refused(1, &["/data", "install a later release"]);
 }

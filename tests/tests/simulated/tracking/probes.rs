@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use scatterhoard_ring::{ClusterVersion, Slot};
+use scatterhoard_ring::Slot;
 use scatterhoard_sim::random_run::has_slow_links;
 use scatterhoard_sim::{Appenders, Cluster, Connection, Port, Task};
 
@@ -143,13 +143,6 @@ fn only_the_partitions_of_a_silent_leader_are_left_out_and_only_one_probe_waits(
     }
     cluster.resume(leader);
     cluster.wait_until("all have proofs", |it| probe(it, &client).len() == all.len());
-}
-
-#[test]
-fn a_probe_on_the_any_key_port_needs_cluster_version_2() {
-    let mut cluster = Cluster::builder(1).version_max(ClusterVersion::FIRST).build(4104);
-    let reply = send(&mut cluster, (1, 0), PROBE);
-    assert!(reply.starts_with("-ERR") && reply.contains("any-key port needs cluster version 2"));
 }
 
 /// The highest value of each counter that a writer has received.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use scatterhoard_ring::{Feature, NodeId, PartitionId};
+use scatterhoard_ring::{NodeId, PartitionId};
 use tokio::time::Instant;
 
 use super::PROOF_TIMEOUT;
@@ -62,11 +62,6 @@ pub(crate) fn mark(
     Requester { reader, writer, .. }: Requester,
 ) -> Marker {
     let Some(client) = reader.or(writer) else { return Marker::default() };
-    if !core.shared.allows(Feature::OneServer) {
-        // The client has enabled tracking before `SELECT`, or before the first cluster map. It must not keep the value.
-        invalidate_all(&core.tracking.table.lock(), reader.iter());
-        return Marker::default();
-    }
     let mut links = core.tracking.links.0.lock();
     let link = links.link_to(core, node);
     link.clients.insert(client);
@@ -179,8 +174,7 @@ impl LinkTable {
     }
 
     fn link_to_members(&mut self, core: &Arc<InvalidationContext>, routes: &RoutingTable) {
-        let map = routes.cluster_map().filter(|map| map.versions.allows(Feature::OneServer));
-        for &node in map.iter().flat_map(|map| map.members.keys()) {
+        for &node in routes.cluster_map().iter().flat_map(|map| map.members.keys()) {
             if node != core.shared.node {
                 self.link_to(core, node);
             }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::{Feature, NodeId};
+use scatterhoard_ring::NodeId;
 use scatterhoard_store::Cursor;
 use scatterhoard_store::dump::export::{Cancelled, ExportPage, Pass, RdbVersion};
 use tokio::sync::mpsc;
@@ -49,9 +49,6 @@ impl PageReader {
     ) -> Result<Option<Self>, ExportError> {
         match destination {
             Destination::Local(_) => Ok(Self::open_local(core, page).await),
-            Destination::Remote(_) if !core.shared.allows(Feature::Persistence) => {
-                Err(ExportError::NeedsUpgrade)
-            }
             Destination::Remote(target) => {
                 let request = PieceRequest { nonce: core.shared.rng.next_u64(), number: 0, page };
                 Ok(Some(Self::Remote(target, request)))

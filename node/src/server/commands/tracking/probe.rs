@@ -29,13 +29,6 @@ impl ConnectionState {
             return self.put_error(&mut Encoder::new(out, self.protocol), &error);
         } else if self.origin == Origin::Cluster {
             led_shards(&routes, start)
-        } else if self.needs_upgrade() {
-            // Not `-UPGRADE`: released client libraries expect `-ERR` and the words "any-key port".
-            let error = CommandError::Unsupported(
-                "HOARD.PROBE on the any-key port needs cluster version 2: upgrade the cluster, or use database 0 of the \
-                 cluster port",
-            );
-            return self.put_error(&mut Encoder::new(out, self.protocol), &error);
         } else {
             let database = routes.database(self.client.origin, self.database);
             let proven = relay::prove(&self.core.invalidation, &routes, database).await;

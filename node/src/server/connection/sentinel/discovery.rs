@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use scatterhoard_ring::Feature;
 use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -43,8 +42,9 @@ pub(super) async fn run(core: &ServerContext, sentinel: &Sentinel) {
     let (shared, mut answered) = (&core.shared, BTreeSet::new());
     loop {
         shared.tick(INTERVAL).await;
-        let may_ask = shared.is_admitted() && shared.allows(Feature::OneServer);
-        let Some(map) = shared.cluster_map.newest().filter(|_| may_ask) else { continue };
+        let Some(map) = shared.cluster_map.newest().filter(|_| shared.is_admitted()) else {
+            continue;
+        };
         answered.retain(|node| map.members.contains_key(node));
         let mut calls = Vec::new();
         for (&node, member) in &map.members {

@@ -6,7 +6,7 @@ use bytes::{Buf, Bytes};
 use futures_util::future::{Either, join_all};
 use scatterhoard_command::CommandSpec;
 use scatterhoard_replication::failpoints::{self, Failpoint};
-use scatterhoard_ring::{Feature, NodeId};
+use scatterhoard_ring::NodeId;
 use tokio::time::Instant;
 
 use super::near_reads::load_near_reads;
@@ -193,9 +193,7 @@ impl Batch {
         deadline: Instant,
     ) -> Vec<impl Future<Output = (NodeId, Response)> + Send + use<>> {
         let core = &self.round.core;
-        let may_combine = self.role == Role::Session
-            && !self.has_long_replies
-            && core.shared.allows(Feature::CombinedForwarding);
+        let may_combine = self.role == Role::Session && !self.has_long_replies;
         let send = |mut pipeline: Pipeline| {
             let node = pipeline.node;
             let sent = if may_combine && pipeline.senders == Senders::Several {

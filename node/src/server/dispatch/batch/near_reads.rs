@@ -117,7 +117,7 @@ impl Batch {
             ReplyShape::One => replies.next()??,
             ReplyShape::Many => Reply::Array(replies.collect::<Option<_>>()?),
         };
-        fits(&self.round.core, self.round.context.origin, reply_bytes(&reply)).then_some(reply)
+        fits(reply_bytes(&reply)).then_some(reply)
     }
 }
 

@@ -207,7 +207,7 @@ impl Backlog {
     fn has_room(&mut self) -> bool {
         let round = &self.batch.round;
         let bytes = self.pieces_bytes();
-        fits(&round.core, round.context.origin, bytes)
+        fits(bytes)
             && bytes <= expanded_bytes_max(&round.core)
             && self.share.resize(self.held_bytes).is_ok()
     }

@@ -15,7 +15,7 @@ use crate::server::errors::ErrorReply;
 use crate::server::execute::job_request::Request;
 use crate::server::execute::local_read::{LocalRead, NotServed, Room, View};
 use crate::server::execute::long_reads::LongRead;
-use crate::server::execute::reply_size::{fits, long_reply_bytes_max};
+use crate::server::execute::reply_size::fits;
 use crate::server::execute::result::CommandResult;
 use crate::server::execute::round::{READ_WORK_BYTES_MAX, READY_BYTES_MAX, Round};
 use crate::server::execute::sequence::JobItem;
@@ -71,7 +71,7 @@ impl Run {
         let mut prefault_bytes = 0;
         let room_for = |bytes| match bytes {
             ..COMBINED_REPLY_BYTES_MAX => Room::Enough,
-            _ if !fits(&round.core, round.context.origin, bytes) => Room::Exceeded,
+            _ if !fits(bytes) => Room::Exceeded,
             _ if round.context.is_combined() => Room::Later,
             PREFAULT_BYTES_MIN.. if round.tries_count == 1 => {
                 prefault_bytes = bytes;
@@ -171,7 +171,7 @@ async fn read_alone(
     };
     let local = LocalRead { core, partition, slot, read, reader: item.reader };
     let read_now = |store: &Store, time| {
-        let room_for = |bytes| Room::enough_if(fits(core, context.origin, bytes));
+        let room_for = |bytes| Room::enough_if(fits(bytes));
         let view = View::Store(store, time);
         let result = local.execute(view, room_for);
         let lookups = view.lookups(read, &result);
@@ -197,12 +197,7 @@ async fn read_alone(
         Ok(result) => return Some(result),
         Err(keys) => *keys,
     };
-    let long = LongRead::new(
-        core,
-        (keys, args),
-        context.protocol,
-        long_reply_bytes_max(core, context.origin),
-    );
+    let long = LongRead::new(core, (keys, args), context.protocol);
     Some(match Box::pin(long.run()).await {
         Ok((kind, reply))
             if BudgetShare::new(&core.clients.buffers).resize(reply.len()).is_ok() =>

@@ -1,10 +1,8 @@
 //! Operations on sorted sets. Their replies are those of the named commands in Redis 7.2.
 
-use scatterhoard_ring::Feature;
-
 use crate::log::write_codec::logged;
 use crate::offload::work::{Cost, ReadCost};
-use crate::operation::description::{Version, WriteDescription, write_description};
+use crate::operation::description::{WriteDescription, write_description};
 use crate::{ElementScan, End, GeoRead, Presence, Sample};
 
 logged! {
@@ -42,7 +40,7 @@ impl<'a> SortedSetWrite<'a> {
             },
             Self::RemoveRange { bounds } => write_description! {
                 keys: One(key), value: Edited, memory: NotNeeded,
-                changed: UnlessEmpty, events: Own, cost: RemovedRange(bounds), version: bounds.version(),
+                changed: UnlessEmpty, events: Own, cost: RemovedRange(bounds), version: First,
             },
             Self::Pop { count, .. } => write_description! {
                 keys: One(key), value: Edited, memory: NotNeeded,
@@ -135,17 +133,6 @@ logged! {
         Lex { min: LexBound<'a>, max: LexBound<'a> } = 2,
         /// As [`Self::Lex`], but never selects a member outside of the bounds. Needs cluster version 2.
         CheckedLex { min: LexBound<'a>, max: LexBound<'a> } = 3,
-    }
-}
-
-impl<'a> Bounds<'a> {
-    /// The version of a write with these bounds.
-    #[inline(always)]
-    pub(crate) const fn version(&self) -> Version<'a> {
-        match self {
-            Self::Rank { .. } | Self::Score { .. } | Self::Lex { .. } => Version::First,
-            Self::CheckedLex { .. } => Version::Needs(Feature::CheckedLexBounds),
-        }
     }
 }
 
