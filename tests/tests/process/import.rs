@@ -7,7 +7,6 @@ mod sources;
 mod verify;
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
@@ -17,7 +16,7 @@ use scatterhoard_tests::process::differential::RedisServer;
 use scatterhoard_tests::process::resp::Value;
 use scatterhoard_tests::process::tool::{self, ToolOutput};
 use scatterhoard_tests::process::{Cluster, PortBlock};
-use scatterhoard_tests::process::{hoard_path, sleep_for, wait_until};
+use scatterhoard_tests::process::{hoard_path, release_path, sleep_for, wait_until};
 
 use self::contents::{Server, assert_same, fill, text};
 
@@ -294,12 +293,9 @@ fn pending_writes_are_listed_and_not_copied() {
 
 #[test]
 fn the_strings_from_e9a73d1_are_copied_and_its_bloom_filters_are_listed() {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/release-binary");
-    let built = Command::new(script).arg("e9a73d1").output().unwrap();
-    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     let (cluster, block) = (Cluster::new(1), PortBlock::reserve());
     let (old, to) = (block.ports(0), any_key(&cluster));
-    let mut command = Command::new(String::from_utf8(built.stdout).unwrap().trim());
+    let mut command = Command::new(release_path("e9a73d1", "hoard"));
     command.current_dir(cluster.dir()).args(["node", "--log", "error"]).args(old.flags());
     let _old_node = cluster.start_program("old", &mut command);
     let ready = ["ready", "--wait", "90s", "--http", &old.http().to_string()];

@@ -1,4 +1,4 @@
-//! The earlier releases from which a cluster can be upgraded.
+//! The earlier releases that have stored data. Only the last one runs beside this build.
 
 use std::path::PathBuf;
 
@@ -13,19 +13,20 @@ pub(crate) struct Release {
     pub(crate) cluster_version: u16,
 }
 
-pub(crate) const V0_1_0: Release =
-    Release { number: "0.1.0", commit: "5078941", cluster_version: 1 };
-pub(crate) const V0_1_1: Release =
-    Release { number: "0.1.1", commit: "5a03514", cluster_version: 2 };
-pub(crate) const V0_1_2: Release =
-    Release { number: "0.1.2", commit: "8e669a8", cluster_version: 3 };
+const V0_1_1: Release = Release { number: "0.1.1", commit: "5a03514", cluster_version: 2 };
+const V0_1_2: Release = Release { number: "0.1.2", commit: "8e669a8", cluster_version: 3 };
 pub(crate) const V0_1_3: Release =
     Release { number: "0.1.3", commit: "b163d1a2", cluster_version: 4 };
 pub(crate) const V0_1_4: Release =
     Release { number: "0.1.4", commit: "e2645dc0", cluster_version: 5 };
+pub(crate) const V0_1_5: Release =
+    Release { number: "0.1.5", commit: "34d5ca31", cluster_version: 6 };
+
+/// The release from which a running cluster can be upgraded.
+pub(crate) const LAST: Release = V0_1_5;
 
 /// The releases whose data folders and backups are in `tests/recorded/`.
-pub(crate) const RECORDED: [Release; 4] = [V0_1_1, V0_1_2, V0_1_3, V0_1_4];
+pub(crate) const RECORDED: [Release; 5] = [V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5];
 
 impl Release {
     pub(crate) fn has(self, feature: Feature) -> bool {

@@ -1,15 +1,11 @@
-//! Upgrades from the real binaries of earlier releases.
+//! Upgrades from the real binaries of the last release.
 //!
-//! `rolling`, `all_at_once`, `leadership` and `slow_links` have the scenarios, and the module of each release runs those
-//! that apply to it. `UPGRADE_NODES="2 3 5"` sets the sizes of the clusters for rolling upgrades; the default is 3.
+//! `rolling`, `all_at_once`, `leadership` and `slow_links` have the scenarios, and the module with the commit of the release
+//! runs them. `UPGRADE_NODES="2 3 5"` sets the sizes of the clusters for rolling upgrades; the default is 3.
 
 mod all_at_once;
 mod data;
-mod from_5078941;
-mod from_5a03514;
-mod from_8e669a8;
-mod from_b163d1a2;
-mod from_e2645dc0;
+mod from_34d5ca31;
 mod leadership;
 mod rolling;
 mod slow_links;
@@ -27,7 +23,7 @@ use scatterhoard_tests::process::{Cluster, http_get, wait_until};
 /// Timeout for a cluster on a busy machine to recover by itself.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-const LATEST: u16 = ClusterVersion::LATEST.number();
+pub(crate) const LATEST: u16 = ClusterVersion::LATEST.number();
 
 /// Checks the history of a workload that has stopped.
 pub(crate) fn assert_no_write_is_lost(workload: &Workload, listens: &[SocketAddr]) {
@@ -42,7 +38,8 @@ pub(crate) fn assert_no_write_is_lost(workload: &Workload, listens: &[SocketAddr
     assert!(verdict.is_linearizable(), "{verdict}");
 }
 
-fn complete_upgrade(cluster: &Cluster, node: usize) {
+/// Runs `hoard upgrade`, which must activate the latest cluster version.
+pub(crate) fn complete_upgrade(cluster: &Cluster, node: usize) {
     let text = cluster.hoard(node, "upgrade").expect_success();
     assert!(
         text.starts_with(&format!("Cluster version {LATEST} is active. No rollback")),

@@ -24,7 +24,7 @@ use sqlx::PgPool;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 
-use crate::release::{Release, V0_1_3, V0_1_4};
+use crate::release::LAST;
 
 const POSTS_COUNT: i64 = 100;
 const PRODUCERS_COUNT: u64 = 50;
@@ -47,17 +47,8 @@ fn acknowledged_additions_are_counted_once_while_processes_are_killed() {
 
 #[test]
 fn the_released_writer_and_producer_share_a_queue_with_the_current_ones() {
-    share_queue_with(V0_1_4);
-}
-
-#[test]
-fn the_writer_and_producer_from_b163d1a2_share_a_queue_with_the_current_ones() {
-    share_queue_with(V0_1_3);
-}
-
-fn share_queue_with(release: Release) {
-    let writers = [&release.writer(), hoard_writer_path()];
-    count_while_processes_are_killed(writers, Some(&release.producer()));
+    let writers = [&LAST.writer(), hoard_writer_path()];
+    count_while_processes_are_killed(writers, Some(&LAST.producer()));
 }
 
 /// Runs a worker of each program. Each is killed between a commit and its confirmation. `producer` runs beside the

@@ -50,7 +50,7 @@ pub(super) fn read_data(cluster: &Cluster, node: usize) -> Vec<Value> {
     DATA.iter().map(|(_, read)| call(addr, &[read])).collect()
 }
 
-/// The users and moved keys, which need cluster version 2.
+/// The users and moved keys.
 #[derive(Default)]
 pub(super) struct UsersAndMoves {
     count: usize,
@@ -93,8 +93,8 @@ impl UsersAndMoves {
     }
 }
 
-/// Sends a command for several slots and a write of cluster version 3 through each node.
-pub(super) fn use_version_3(cluster: &Cluster) {
+/// Sends a command for several slots and an increment through each node.
+pub(super) fn use_several_slots(cluster: &Cluster) {
     for addr in cluster.any_key_addrs() {
         let port = addr.port();
         // The bound makes a repetition harmless.

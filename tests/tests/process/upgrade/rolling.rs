@@ -3,13 +3,12 @@
 use std::path::Path;
 use std::{env, thread};
 
-use scatterhoard_ring::Feature;
 use scatterhoard_tests::process::client::{CallOutcome, Client};
 use scatterhoard_tests::process::resp::Value;
 use scatterhoard_tests::process::workload::{Mix, Workload};
 use scatterhoard_tests::process::{Cluster, hoard_path, wait_until};
 
-use super::data::{UsersAndMoves, read_data, reshape, use_version_3, write_data};
+use super::data::{UsersAndMoves, read_data, reshape, use_several_slots, write_data};
 use super::{
     LATEST, TIMEOUT, assert_no_write_is_lost, assert_refused, complete_upgrade, refusal_by_folder,
 };
@@ -20,10 +19,8 @@ use crate::release::Release;
 /// Upgrades a cluster of each size, with kills and a rollback. With a mode, the nodes have data folders.
 pub(super) fn under_load(release: Release, mode: Option<&str>) {
     let secret = SecretFile::new("upgrade");
-    // A cluster that can reshape gets more partitions while it is mixed.
-    let partitions =
-        if release.has(Feature::Reshapes) { "--partitions=1" } else { "--partitions=3" };
-    let flags = [partitions, "--min-replicas", "1", "--secret-file", secret.path()];
+    // It gets more partitions while it is mixed.
+    let flags = ["--partitions=1", "--min-replicas", "1", "--secret-file", secret.path()];
     let sizes = env::var("UPGRADE_NODES").unwrap_or_else(|_| "3".to_owned());
     for size in sizes.split_whitespace() {
         let nodes_count = size.parse().expect("a number of nodes");
@@ -84,8 +81,7 @@ struct Upgrade<'a> {
 impl Upgrade<'_> {
     fn install(&mut self) {
         self.restart(0, End::Stop, hoard_path());
-        let is_plain = self.cluster.log(0).contains("peer connection is not encrypted");
-        assert_eq!(is_plain, !self.release.has(Feature::EncryptedGossip));
+        assert!(!self.cluster.log(0).contains("peer connection is not encrypted"));
         let refused = self.cluster.hoard(0, "upgrade");
         assert_eq!(refused.status, Some(1));
         assert!(refused.stderr.contains("install the new release there first"), "{refused:?}");
@@ -117,18 +113,12 @@ impl Upgrade<'_> {
         self.start(last, hoard_path());
     }
 
-    /// Uses the features that both releases of a mixed cluster have.
+    /// Uses the features in which several nodes of a mixed cluster take part.
     fn use_features(&mut self, partitions_count: usize) {
-        if self.release.has(Feature::Users) && self.release.has(Feature::KeyMoves) {
-            self.users_and_moves.add(self.cluster);
-            self.users_and_moves.verify(self.cluster);
-        }
-        if self.release.has(Feature::WholeRuns) && self.release.has(Feature::LaterWrites) {
-            use_version_3(self.cluster);
-        }
-        if self.release.has(Feature::Reshapes) {
-            reshape(self.cluster, 0, partitions_count);
-        }
+        self.users_and_moves.add(self.cluster);
+        self.users_and_moves.verify(self.cluster);
+        use_several_slots(self.cluster);
+        reshape(self.cluster, 0, partitions_count);
     }
 
     fn restart(&mut self, node: usize, end: End, binary: &Path) {
