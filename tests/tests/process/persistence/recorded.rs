@@ -1,11 +1,12 @@
-//! Every release starts from the data folders of earlier ones. `tests/recorded/README.md` explains how to record one.
+//! Every release starts from the data folders of earlier ones, and upgrades them. `tests/recorded/README.md` explains how
+//! to record one.
 //!
 //! Each [`Recording`] has the data of [`fill`], of [`LATER`] and of [`Unfinished::writes`], which therefore never change.
 
 mod metadata;
 mod unfinished;
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::thread;
 
@@ -18,8 +19,23 @@ use super::{End, Stored, check, copy_folder, files};
 use crate::backup::recorded::{fill, recording_path};
 use crate::import::contents::{Server, assert_same};
 use crate::release::{RECORDED, Release};
+use crate::upgrade::{LATEST, complete_upgrade};
 
 const LATER: [&str; 3] = ["SET later value", "RPUSH list b", "SREM tree m1"];
+
+/// Changes of recorded data, after the upgrade.
+const UPGRADED: [&str; 10] = [
+    "SELECT 3",
+    "APPEND string more",
+    "SELECT 0",
+    "HOARD.INVALIDATE TAG tag",
+    "SET upgraded value",
+    "RPUSH list c",
+    "SREM tree m2",
+    "XADD stream 2-1 name value",
+    "ACL SETUSER reader +set",
+    "MOVE zset 3",
+];
 
 /// A node contacts the addresses in its folder, so no other test may use this one.
 pub(crate) const RECORDED_IP: Ipv4Addr = Ipv4Addr::new(127, 39, 1, 1);
@@ -46,7 +62,7 @@ const KILLED: Moment = Moment::After(End::Kill);
 /// It has snapshots, entries, and files that continue others after a recovery and after a split.
 #[test]
 fn a_node_starts_from_a_folder_whose_files_continue_each_other() {
-    assert_content(&start_on_copies(&[recording_path("data-1")]), None);
+    compare_and_upgrade(start_on_copies(&[recording_path("data-1")]), None);
 }
 
 #[test]
@@ -128,7 +144,7 @@ impl Recording {
         let status = stored.cluster.status(0);
         assert_eq!(status["persistence"]["mode"], self.mode);
         assert_eq!(status["cluster_version"]["required"], self.release.cluster_version);
-        assert_content(&stored, unfinished);
+        compare_and_upgrade(stored, unfinished);
     }
 
     fn record(self, to: &Path) {
@@ -174,12 +190,21 @@ pub(crate) fn start_on_copies(folders: &[PathBuf]) -> Stored {
     })
 }
 
-/// Compares everything with a node that has executed the recorded commands.
-fn assert_content(stored: &Stored, unfinished: Option<Unfinished>) {
+/// Ends all nodes as `kill -9` does, and starts them again. They must have kept the latest cluster version.
+pub(crate) fn kill_and_start(cluster: &mut Cluster) {
+    (0..cluster.len()).for_each(|node| cluster.kill(node));
+    (0..cluster.len()).for_each(|node| cluster.start(node));
+    cluster.wait_ready();
+    assert_eq!(cluster.status(0)["cluster_version"]["active"], LATEST);
+}
+
+/// Compares everything with a node that has executed the recorded commands. Compares again after an upgrade, further
+/// writes, and a crash.
+fn compare_and_upgrade(mut stored: Stored, unfinished: Option<Unfinished>) {
     let other = Cluster::new(1);
     let [witness, loaded] = [&other, &stored.cluster].map(|it| it.ports(0).any_key());
     fill(&mut Server::open(witness, 0));
-    let [mut expected, mut server] = [witness, loaded].map(|addr| Server::open(addr, 0));
+    let mut expected = Server::open(witness, 0);
     LATER.iter().for_each(|line| drop(expected.run(line)));
     if let Some(unfinished) = unfinished {
         unfinished
@@ -188,20 +213,49 @@ fn assert_content(stored: &Stored, unfinished: Option<Unfinished>) {
             .chain(unfinished.outcome())
             .for_each(|line| drop(expected.run(line)));
     }
-    let commands = [
-        "FCALL seven 0",
-        "ACL LIST",
-        "HPEXPIRETIME hash FIELDS 2 lasting expiring",
-        "BF.MADD filter a c d",
-        "DEL filter",
-    ];
-    for line in commands.iter().chain(unfinished.map_or(&[][..], Unfinished::probes)) {
-        assert_eq!(server.run(line), expected.run(line), "{line}");
+    let pair = Pair { witness, loaded };
+    // `assert_same` cannot read a filter.
+    pair.run(&["BF.MADD filter a c d", "MOVE filter 5"]);
+    pair.run(unfinished.map_or(&[], Unfinished::probes));
+    pair.assert_same();
+
+    complete_upgrade(&stored.cluster, 0);
+    pair.run(&UPGRADED);
+    let status = stored.cluster.status(0);
+    stored.make_durable(status["persistence"]["mode"].as_str().expect("a text"));
+    kill_and_start(&mut stored.cluster);
+    pair.assert_same();
+    assert_eq!(stored.open(0, 0).number("EXISTS soft hash string"), 1);
+}
+
+/// The any-key ports of a node that has executed the recorded commands, and of one that has loaded a recording.
+#[derive(Clone, Copy)]
+struct Pair {
+    witness: SocketAddr,
+    loaded: SocketAddr,
+}
+
+impl Pair {
+    /// Runs commands on both, and compares their replies.
+    fn run(self, lines: &[&str]) {
+        let [mut expected, mut server] = [self.witness, self.loaded].map(|it| Server::open(it, 0));
+        for line in lines {
+            assert_eq!(server.run(line), expected.run(line), "{line}");
+        }
     }
-    [0, 3].into_iter().for_each(|database| assert_same(&[witness], loaded, database));
-    assert!(
-        matches!(server.run("HOARD.QUEUES"), Value::Array(queues) if queues[0] == Value::bulk("likes"))
-    );
-    server.run("HOARD.INVALIDATE TAG tag");
-    assert_eq!(server.number("EXISTS soft hash string"), 1);
+
+    fn assert_same(self) {
+        self.run(&[
+            "FCALL seven 0",
+            "ACL LIST",
+            "HPEXPIRETIME hash FIELDS 2 lasting expiring",
+            "SELECT 5",
+            "BF.MEXISTS filter a b c d e",
+        ]);
+        for database in [0, 3] {
+            assert_same(&[self.witness], self.loaded, database);
+        }
+        let queues = Server::open(self.loaded, 0).run("HOARD.QUEUES");
+        assert!(matches!(queues, Value::Array(queues) if queues[0] == Value::bulk("likes")));
+    }
 }

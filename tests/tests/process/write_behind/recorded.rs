@@ -9,8 +9,10 @@ use sqlx::AssertSqlSafe;
 use super::*;
 use crate::backup::recorded::recording_path;
 use crate::import::contents::{Server, text};
-use crate::persistence::recorded::{RECORDED_IP, start_on_copies};
+use crate::persistence::recorded::{RECORDED_IP, kill_and_start, start_on_copies};
 use crate::persistence::{Stored, copy_folder};
+use crate::release::{Release, V0_1_3, V0_1_4, V0_1_5};
+use crate::upgrade::complete_upgrade;
 
 /// Its batch is in the database, but not confirmed.
 const COMMITTED: i64 = 1;
@@ -74,13 +76,22 @@ fn each_operation_in_the_queue_of_0_1_4_is_written_once() -> Result<(), Reason> 
     continue_queue(V0_1_4)
 }
 
+#[test]
+fn each_operation_in_the_queue_of_0_1_5_is_written_once() -> Result<(), Reason> {
+    continue_queue(V0_1_5)
+}
+
 fn continue_queue(release: Release) -> Result<(), Reason> {
     let path = recording_path(release.number).join("queue");
     if !path.exists() {
         record(release, &path)?;
         panic!("{} was missing, and is recorded now; run the test again", path.display());
     }
-    let stored = start_on_copies(&[path.join("data")]);
+    let mut stored = start_on_copies(&[path.join("data")]);
+    complete_upgrade(&stored.cluster, 0);
+    // Their senders are in the folder, so these repetitions have no effect.
+    write_rows(release, &stored.cluster, &ROW_WRITES.map(|[with_id, _]| with_id));
+    kill_and_start(&mut stored.cluster);
     let cluster = &stored.cluster;
     if release.has(Feature::RowWrites) {
         let mut server = Server::open(cluster.ports(0).any_key(), 0);
@@ -90,8 +101,6 @@ fn continue_queue(release: Release) -> Result<(), Reason> {
             assert_eq!(row["likes"], likes);
         }
     }
-    // Their senders are in the folder, so these repetitions have no effect.
-    write_rows(release, cluster, &ROW_WRITES.map(|[with_id, _]| with_id));
     let postgres = Postgres::start();
     runtime().block_on(async {
         let pool = PgPool::connect(&postgres.url()).await?;

@@ -11,11 +11,12 @@ use scatterhoard_tests::process::resp::Value;
 use scatterhoard_tests::process::{Cluster, runtime, wait_until};
 use tempfile::TempDir;
 
-use super::start_on_copies;
+use super::{kill_and_start, start_on_copies};
 use crate::backup::recorded::recording_path;
 use crate::backup::restore;
 use crate::import::contents::{Server, text};
 use crate::persistence::{check, copy_folder, files};
+use crate::upgrade::complete_upgrade;
 
 #[test]
 fn files_are_final_after_a_stop_and_not_after_a_kill() {
@@ -49,26 +50,62 @@ fn read_copy<T>(recorded: &Path, read: impl FnOnce(&Folder) -> T) -> T {
     })
 }
 
+/// Runs `verify` now, and again after an upgrade, a write and a crash.
+fn verify_and_upgrade(cluster: &mut Cluster, verify: impl Fn(&Cluster)) {
+    verify(cluster);
+    complete_upgrade(cluster, 0);
+    open(cluster).run("SET upgraded value");
+    open(cluster).run("SAVE");
+    kill_and_start(cluster);
+    assert_eq!(open(cluster).run("GET upgraded"), Value::bulk("value"));
+    verify(cluster);
+}
+
+fn open(cluster: &Cluster) -> Server {
+    Server::open(cluster.ports(0).any_key(), 0)
+}
+
 #[test]
 fn a_node_keeps_its_compression_and_the_files_that_it_has_set_aside() {
-    let stored = start_on_copies(&[recording_path("0.1.4/data/single-always-set-aside")]);
-    assert_setting(&stored.cluster, "compression", "zstd");
-    assert_eq!(stored.open(0, 0).run("GET k"), Value::bulk("new"));
-    wait_until("the warning", Duration::from_secs(60), || {
-        stored.cluster.status(0).to_string().contains("has set aside")
+    let mut stored = start_on_copies(&[recording_path("0.1.4/data/single-always-set-aside")]);
+    let sets = stored.folder(0).join("set-aside");
+    verify_and_upgrade(&mut stored.cluster, |cluster| {
+        assert_setting(cluster, "compression", "zstd");
+        assert_eq!(open(cluster).run("GET k"), Value::bulk("new"));
+        wait_until("the warning", Duration::from_secs(60), || {
+            cluster.status(0).to_string().contains("has set aside")
+        });
+        let _report = check(&files(&sets)[0]).expect_success();
     });
-    let _report = check(&files(&stored.folder(0).join("set-aside"))[0]).expect_success();
+}
+
+/// The third node had missed a recovery, and was killed before it had judged its old files.
+#[test]
+fn a_pending_set_is_deleted_if_the_cluster_has_its_writes() {
+    let recorded = files(&recording_path("0.1.5/data/cluster-always-pending-set"));
+    assert_eq!(files(&recorded[2].join("set-aside")).len(), 1);
+    let mut stored = start_on_copies(&recorded);
+    let sets = stored.folder(2).join("set-aside");
+    verify_and_upgrade(&mut stored.cluster, |cluster| {
+        assert_eq!(open(cluster).run("GET k"), Value::bulk("new"));
+        wait_until("the deletion", Duration::from_secs(60), || {
+            !fs::read_dir(&sets).is_ok_and(|mut it| it.next().is_some())
+        });
+    });
 }
 
 /// The clock of one process was in the year 2070. `token` is a fencing token of the release from the start of that year.
 #[test]
 fn fencing_tokens_stay_ahead_after_a_time_reset_and_after_a_start_on_a_full_disk() {
     for name in ["0.1.2/data/single-always-time-reset", "0.1.2/data/single-always-full-disk"] {
-        let stored = start_on_copies(&files(&recording_path(name)));
-        let mut server = stored.open(0, 0);
-        let earlier: i64 = text(&server.run("GET token")).parse().unwrap();
-        let token = server.number("HOARD.SET lock me VERSION");
-        assert!(token > earlier, "{name}: {token} follows {earlier}");
+        let mut stored = start_on_copies(&files(&recording_path(name)));
+        verify_and_upgrade(&mut stored.cluster, |cluster| {
+            let mut server = open(cluster);
+            let earlier: i64 = text(&server.run("GET token")).parse().expect("a number");
+            let token = server.number("HOARD.SET lock me VERSION");
+            assert!(token > earlier, "{name}: {token} follows {earlier}");
+            server.run(&format!("SET token {token}"));
+        });
     }
 }
 
@@ -88,13 +125,15 @@ fn continue_takeover(recording: &str) {
     cluster.add_node(&["--config", path.to_str().expect("a text")]);
     cluster.wait_ready();
 
-    let mut server = Server::open(cluster.ports(0).any_key(), 0);
-    assert_eq!(server.run("GET k"), Value::bulk("new"));
-    let users = ["added", "default", "kept"].map(Value::bulk);
-    assert_eq!(server.run("ACL USERS"), Value::Array(users.to_vec()));
-    assert_eq!(server.run("ACL DRYRUN kept SET k v"), Value::ok());
-    server.run("SAVE");
-    assert!(!dir.join("redis-originals-2").exists(), "its own files count as those of Redis");
+    verify_and_upgrade(&mut cluster, |cluster| {
+        let mut server = open(cluster);
+        assert_eq!(server.run("GET k"), Value::bulk("new"));
+        let users = ["added", "default", "kept"].map(Value::bulk);
+        assert_eq!(server.run("ACL USERS"), Value::Array(users.to_vec()));
+        assert_eq!(server.run("ACL DRYRUN kept SET k v"), Value::ok());
+        server.run("SAVE");
+        assert!(!dir.join("redis-originals-2").exists(), "its own files count as those of Redis");
+    });
 }
 
 #[test]
@@ -144,22 +183,25 @@ fn the_settings_of_version_4_return_from_a_folder_and_from_a_backup() {
     copy_folder(&recording_path("0.1.3/settings/data"), &folder);
     started.add_node(&[UNSHARDED, "--data-dir", folder.to_str().unwrap()]);
     started.wait_ready();
-    assert_setting(&started, "lost-majority", "continue");
+    verify_and_upgrade(&mut started, |cluster| {
+        assert_setting(cluster, "lost-majority", "continue");
+        assert_settings_of_databases(cluster);
+    });
 
     let restored = Cluster::with_flags(1, &[UNSHARDED]);
     let backup = recording_path("0.1.3/settings/backup");
     let _report = restore(&restored, &backup, &[]).expect_success();
-    for cluster in [started, restored] {
-        assert_setting(&cluster, "noeviction-databases", "0");
-        assert_setting(&cluster, "divide-plain-multi", "yes");
-        let ports = cluster.ports(0);
-        for (addr, database, value) in [
-            (ports.any_key(), 0, "job"),
-            (ports.any_key(), 1, "cached"),
-            (ports.listen(), 0, "cached"),
-        ] {
-            assert_eq!(Server::open(addr, database).run("GET k"), Value::bulk(value));
-        }
+    assert_settings_of_databases(&restored);
+}
+
+fn assert_settings_of_databases(cluster: &Cluster) {
+    assert_setting(cluster, "noeviction-databases", "0");
+    assert_setting(cluster, "divide-plain-multi", "yes");
+    let ports = cluster.ports(0);
+    for (addr, database, value) in
+        [(ports.any_key(), 0, "job"), (ports.any_key(), 1, "cached"), (ports.listen(), 0, "cached")]
+    {
+        assert_eq!(Server::open(addr, database).run("GET k"), Value::bulk(value));
     }
 }
 
