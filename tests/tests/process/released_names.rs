@@ -1,9 +1,9 @@
-//! Every name that a release had still exists: subcommands, flags, variables, keys of the configuration file, routes,
+//! Every name that the last release documents still exists: subcommands, flags, variables, keys of the configuration file, routes,
 //! JSON fields, metrics, fields of `INFO`, parameters of `CONFIG`, and features of the libraries.
 //!
-//! `released_names.txt` lists them. A change never removes a line; new names need none. At a release, add its names:
+//! `released_names.txt` lists them. New names need no line. At a release, record its names:
 //! `RECORD_NAMES=1 HOARD_BIN=$(scripts/release-binary COMMIT) cargo test --workspace --test process released_names`.
-//! The names of the libraries and of the other programs come from the working tree.
+//! The names of the libraries and of `hoard-writer` come from the working tree.
 
 mod served;
 
@@ -12,7 +12,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use scatterhoard_tests::process::tool::run;
-use scatterhoard_tests::process::{hoard_chaos_path, hoard_path, hoard_writer_path};
+use scatterhoard_tests::process::{hoard_path, hoard_writer_path};
 use serde_json::Value;
 
 const LIST: &str = "tests/tests/process/released_names.txt";
@@ -36,47 +36,45 @@ fn every_released_name_still_exists() {
     let released: Names = names.lines().map(str::to_owned).collect();
 
     let mut current = Names::new();
-    add_command_lines(&released, &mut current);
-    add_configuration_keys(&released, &mut current);
+    add_command_lines(&mut current);
+    add_configuration_keys(&mut current);
     add_features(&mut current);
     add_names_in_sources(&released, &mut current);
     served::add_names(&released, &mut current);
 
     let missing: Vec<_> = released.difference(&current).collect();
-    assert!(missing.is_empty(), "keep these as deprecated aliases: {missing:#?}");
+    assert!(
+        missing.is_empty(),
+        "the last release documents these names. Keep them, unless users gain from the change: then delete their \
+         lines, and add an upgrade step to the changelog. {missing:#?}"
+    );
     if is_recording() {
         let lines: Vec<_> = current.into_iter().collect();
         fs::write(list, format!("{header}\n\n{}\n", lines.join("\n"))).expect("writable");
     }
 }
 
-/// The released names of one kind, without the kind.
+/// The names of one kind, without the kind.
 fn of_kind<'a>(names: &'a Names, kind: &'a str) -> impl Iterator<Item = &'a str> {
     names.iter().filter_map(move |line| line.strip_prefix(kind)?.strip_prefix(' '))
 }
 
-/// Runs a command, such as `hoard node`, with `--help`. Returns its output, and its error message.
-fn help(command: &str) -> (String, String) {
+/// Runs a command, such as `hoard node`, with `--help`.
+fn help(command: &str) -> String {
     let mut words = command.split(' ');
     let program = match words.next() {
-        Some("hoard-chaos") => hoard_chaos_path(),
         Some("hoard-writer") => hoard_writer_path(),
         _ => hoard_path(),
     };
-    let output = run(program, words.chain(["--help"]));
-    (output.stdout, output.stderr)
+    run(program, words.chain(["--help"])).expect_success()
 }
 
-/// Adds the names in the help of all programs, and released ones that are accepted although they are hidden.
-fn add_command_lines(released: &Names, names: &mut Names) {
-    let programs = ["hoard", "hoard-chaos", "hoard-writer"].into_iter();
-    let mut commands: Vec<_> =
-        programs.chain(of_kind(released, "command")).map(str::to_owned).collect();
+/// Adds the names in the help of all programs.
+fn add_command_lines(names: &mut Names) {
+    let mut commands = Vec::from(["hoard", "hoard-writer"].map(str::to_owned));
     while let Some(command) = commands.pop() {
-        let (text, error) = help(&command);
-        if !error.is_empty() || !names.insert(format!("command {command}")) {
-            continue;
-        }
+        let text = help(&command);
+        names.insert(format!("command {command}"));
         let subcommands =
             text.split("\n\n").filter(|it| it.starts_with("Commands")).flat_map(str::lines);
         let subcommands = subcommands.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
@@ -93,17 +91,10 @@ fn add_command_lines(released: &Names, names: &mut Names) {
         let variables = variables.filter_map(|it| it.trim_start().split(['=', ']']).next());
         names.extend(variables.map(|name| format!("variable {command} {name}")));
     }
-    for flag in of_kind(released, "flag") {
-        let line = format!("flag {flag}");
-        let is_accepted = |error: String| error.is_empty() || error.contains("a value is required");
-        if !names.contains(&line) && is_accepted(help(flag).1) {
-            names.insert(line);
-        }
-    }
 }
 
-/// Adds the keys that the configuration file accepts, among the flags of `hoard node` and the released keys.
-fn add_configuration_keys(released: &Names, names: &mut Names) {
+/// Adds the keys that the configuration file accepts, among the flags of `hoard node`.
+fn add_configuration_keys(names: &mut Names) {
     let file = tempfile::NamedTempFile::new().expect("writable");
     let is_known = |key: &&str| {
         // The second key is an error in any case, so no node is started.
@@ -113,8 +104,7 @@ fn add_configuration_keys(released: &Names, names: &mut Names) {
     };
     assert!(!is_known(&"no-such-key"));
     let flags = of_kind(names, "flag hoard node").filter_map(|flag| flag.strip_prefix("--"));
-    let keys: BTreeSet<_> = flags.chain(of_kind(released, "key")).collect();
-    let lines: Vec<_> = keys.into_iter().filter(is_known).map(|key| format!("key {key}")).collect();
+    let lines: Vec<_> = flags.filter(is_known).map(|key| format!("key {key}")).collect();
     names.extend(lines);
 }
 

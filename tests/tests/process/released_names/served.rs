@@ -41,7 +41,7 @@ pub(super) fn add_names(released: &Names, names: &mut Names) {
     let cluster = &mut stored.cluster;
     let nodes = [0, 1, 2].map(|node| cluster.ports(node));
     let addr = nodes[0].http();
-    add_routes(addr, &get_json(addr, "/api/openapi.json"), released, names);
+    add_routes(&get_json(addr, "/api/openapi.json"), names);
     let bench =
         ["bench", &nodes[0].listen().to_string(), "--requests=1", "--keys=1", "--clients=1"];
     add_output(&bench, names);
@@ -49,7 +49,7 @@ pub(super) fn add_names(released: &Names, names: &mut Names) {
 
     let queries: Vec<_> = of_kind(names, "route GET").map(str::to_owned).collect();
     let needs_failure =
-        |name: &str| ["[].error", "lost_groups[]", "losses[]"].iter().any(|it| name.contains(it));
+        |name: &str| ["[].error", "lost_groups[]"].iter().any(|it| name.contains(it));
     let is_observed = |name: &str| {
         ["field ", "metric ", "info ", "config "].iter().any(|kind| name.starts_with(kind))
     };
@@ -169,8 +169,8 @@ fn get_json(addr: SocketAddr, path: &str) -> Value {
     response.and_then(|it| serde_json::from_str(&it.body).ok()).unwrap_or_default()
 }
 
-/// Adds the documented routes with their parameters and schemas, and released routes that exist although they are hidden.
-fn add_routes(addr: SocketAddr, document: &Value, released: &Names, names: &mut Names) {
+/// Adds the documented routes with their parameters and schemas.
+fn add_routes(document: &Value, names: &mut Names) {
     for (path, methods) in document["paths"].as_object().into_iter().flatten() {
         for (method, operation) in methods.as_object().expect("an object") {
             let route = format!("{} {path}", method.to_uppercase());
@@ -182,18 +182,6 @@ fn add_routes(addr: SocketAddr, document: &Value, released: &Names, names: &mut 
             let schema = &operation["responses"]["200"]["content"]["application/json"]["schema"];
             add_schema(&format!("schema {route} "), schema, document, names);
             names.insert(format!("route {route}"));
-        }
-    }
-    for route in of_kind(released, "route") {
-        let (line, (method, path)) =
-            (format!("route {route}"), route.split_once(' ').expect("a method and a path"));
-        let exists = |status| status != 404 && status != 405;
-        // This request would stop the node.
-        if route == "POST /api/leave" || names.contains(&line) {
-            continue;
-        }
-        if exists(http_request(addr, method, path, "").expect("it answers").status) {
-            names.insert(line);
         }
     }
 }
