@@ -13,11 +13,13 @@ pub(crate) mod shard;
 pub(crate) mod status;
 pub(crate) mod top;
 
+use std::cmp::Ordering;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use scatterhoard_api::Status;
+use scatterhoard_node::{LAST_RELEASE, cmp_last_release};
 use tokio::time::Instant;
 
 use crate::args::{AdminArgs, DrainArgs, LeaveArgs, ReadyArgs, RecoverArgs};
@@ -40,13 +42,10 @@ const RECOVERY_WAIT: Duration = Duration::from_secs(15);
 /// Interval between two checks if a cluster is ready.
 const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The oldest release whose responses the commands understand.
-const RELEASE_MIN: [u32; 3] = [0, 1, 5];
-
-/// The error for a response without a field that all releases since [`RELEASE_MIN`] send.
+/// The error for a response without a field that all releases since [`LAST_RELEASE`] send.
 const MISSING_FIELD: &str = "unsupported response format: a field is missing";
 
-/// The client of a node whose release is at least [`RELEASE_MIN`]. A node that is no member yet names no release.
+/// The client of a node whose release is at least [`LAST_RELEASE`]. A node that is no member yet names no release.
 fn connect(args: &AdminArgs) -> anyhow::Result<HttpClient> {
     let client = HttpClient::new(args)?;
     let response = get(&client, "/api/status?local")?;
@@ -56,12 +55,10 @@ fn connect(args: &AdminArgs) -> anyhow::Result<HttpClient> {
     let status: serde_json::Value =
         decode(&response.text, terminal::make_plain).with_context(|| client.to_string())?;
     if let Some(release) = status["version"].as_str() {
-        let numbers = release.split(['.', '-', '+']).map_while(|it| it.parse::<u32>().ok());
-        let oldest = RELEASE_MIN.map(|it| it.to_string()).join(".");
         ensure!(
-            numbers.ge(RELEASE_MIN),
-            "the node at {client} runs release {release}, and this command needs {oldest} or later: \
-             upgrade the cluster to {oldest} first, with the `hoard` of that release"
+            !cmp_last_release(release).is_some_and(Ordering::is_lt),
+            "the node at {client} runs release {release}, and this command needs {LAST_RELEASE} or later: \
+             upgrade the cluster to {LAST_RELEASE} first, with the `hoard` of that release"
         );
     }
     Ok(client)

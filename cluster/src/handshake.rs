@@ -9,10 +9,11 @@
 //! A node without a secret may ask for a password instead. Only the caller proves it, so that a stranger gets no proof with
 //! which to test guesses. For such a node, the parameter `secret` is its password.
 
+use std::cmp::Ordering::{Greater, Less};
 use std::io;
 
 use bytes::{Buf, BufMut};
-use scatterhoard_ring::{ClusterId, LAST_RELEASE, NodeId};
+use scatterhoard_ring::{ClusterId, LAST_RELEASE, NodeId, cmp_last_release};
 use scatterhoard_wire::field::{Field, Reader, Trailing, Writer};
 use scatterhoard_wire::layout;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -250,7 +251,7 @@ fn rejection_reason(caller: &Hello, callee: &Hello) -> Option<String> {
         return Some(NAMES_DIFFER.to_owned());
     }
     for (old, new) in [(&caller.build, &callee.build), (&callee.build, &caller.build)] {
-        if skips_last_release(old, new) {
+        if cmp_last_release(old) == Some(Less) && cmp_last_release(new) == Some(Greater) {
             return Some(format!(
                 "release {old} cannot run beside {new}: upgrade all nodes to {LAST_RELEASE} first, and run `hoard upgrade`"
             ));
@@ -273,15 +274,6 @@ fn rejection_reason(caller: &Hello, callee: &Hello) -> Option<String> {
     }
     let unnamed = [caller, callee].into_iter().any(|end| end.node.number() == 0);
     unnamed.then(|| "node id missing".to_owned())
-}
-
-/// Returns true if `old` is a release before [`LAST_RELEASE`], and `new` one after it.
-fn skips_last_release(old: &str, new: &str) -> bool {
-    let numbers = |release: &str| -> Option<Vec<u32>> {
-        release.split('.').map(|number| number.parse().ok()).collect()
-    };
-    let [old, last, new] = [old, LAST_RELEASE, new].map(numbers);
-    old.is_some() && old < last && last < new
 }
 
 /// The format of a text of up to [`TEXT_BYTES_MAX`], after its length in one byte.

@@ -44,6 +44,8 @@ pub use scatterhoard_ring::{
     Sharding, Weight,
 };
 #[doc(hidden)]
+pub use scatterhoard_ring::{LAST_RELEASE, cmp_last_release};
+#[doc(hidden)]
 pub use scatterhoard_script::REDIS_VERSION;
 pub use scatterhoard_store::{Compression, EventFilter, Policy, UnknownEventClass, UnknownPolicy};
 pub use start_error::StartError;

@@ -59,5 +59,7 @@ pub use scatterhoard_slots::{
     ClusterId, Database, DatabaseSlot, Epoch, Generation, GroupId, NodeId, PartitionId, ReplicaId,
     Slot, SlotRange,
 };
-pub use version::{Build, ClusterVersion, Feature, LAST_RELEASE, UpgradeState, Versions};
+pub use version::{
+    Build, ClusterVersion, Feature, LAST_RELEASE, UpgradeState, Versions, cmp_last_release,
+};
 pub use weight::Weight;

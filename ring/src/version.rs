@@ -8,6 +8,7 @@
 //! rollback. *Activating* it follows when every member has the map with the requirement: then no recovery of the
 //! controller can return to a map that would admit such a release.
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,15 @@ use crate::{ChangeError, ClusterMap, Member, Weight};
 
 /// The last release. Nodes of earlier ones are refused, so their clusters are upgraded through it.
 pub const LAST_RELEASE: &str = "0.1.5";
+
+/// Compares a release, such as `0.1.10`, with [`LAST_RELEASE`]. `None` if it is no sequence of numbers.
+#[must_use]
+pub fn cmp_last_release(release: &str) -> Option<Ordering> {
+    let numbers = |release: &str| -> Option<Vec<u32>> {
+        release.split('.').map(|number| number.parse().ok()).collect()
+    };
+    Some(numbers(release)?.cmp(&numbers(LAST_RELEASE)?))
+}
 
 /// A version of everything that nodes exchange. Independent of the number of a release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
