@@ -38,6 +38,7 @@ const PASSWORDS_DIFFER: &str = "the passwords of the two nodes differ; with a re
                                 requirepass and users, or a --secret-file";
 pub(crate) const NAMES_DIFFER: &str = "the two nodes have different values of --cluster-name";
 const OTHER_CLUSTER: &str = "cluster ";
+const OLD_RELEASE: &str = "release ";
 const WELCOME: u8 = 0;
 const REFUSED: u8 = 1;
 
@@ -237,6 +238,12 @@ pub fn is_other_cluster(reason: &str) -> bool {
     reason.starts_with(OTHER_CLUSTER)
 }
 
+/// As [`is_other_cluster`], if one of the two nodes has a release before the last one.
+#[must_use]
+pub fn is_old_release(reason: &str) -> bool {
+    reason.starts_with(OLD_RELEASE)
+}
+
 /// Reason why two nodes must not connect, if there is one. Both ends use the same rules and texts, so the
 /// caller gets the text that the callee logs.
 fn rejection_reason(caller: &Hello, callee: &Hello) -> Option<String> {
@@ -253,7 +260,7 @@ fn rejection_reason(caller: &Hello, callee: &Hello) -> Option<String> {
     for (old, new) in [(&caller.build, &callee.build), (&callee.build, &caller.build)] {
         if cmp_last_release(old) == Some(Less) && cmp_last_release(new) == Some(Greater) {
             return Some(format!(
-                "release {old} cannot run beside {new}: upgrade all nodes to {LAST_RELEASE} first, and run `hoard upgrade`"
+                "{OLD_RELEASE}{old} cannot run beside {new}: upgrade all nodes to {LAST_RELEASE} first, and run `hoard upgrade`"
             ));
         }
     }

@@ -41,7 +41,7 @@ pub use frame::FRAGMENT_BYTES as IN_ORDER_BYTES_MAX;
 pub use gossip::{Gossip, GossipConfig};
 pub use gossip_senders::GossipSenders;
 pub use gossip_tunnel::TunnelConfig;
-pub use handshake::is_other_cluster;
+pub use handshake::{is_old_release, is_other_cluster};
 pub use log_limiter::LogLimiter;
 pub use net::{Accepted, BoxStream, Datagrams, Listener, Network, Stream, SystemNet};
 pub use node_meta::{LeaderHint, LinkFault, LiveNode, MemoryAdvert, NodeMeta, View};

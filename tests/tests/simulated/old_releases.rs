@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::{Durability, Liveness};
+use scatterhoard_node::settings::Config;
 use scatterhoard_node::{ClusterVersion, PersistenceMode};
 use scatterhoard_ring::LAST_RELEASE;
 use scatterhoard_sim::Cluster;
@@ -32,6 +33,13 @@ fn install(cluster: &mut Cluster, node: usize, release: &'static str) {
     cluster.restart_with(node, |config| config.release = release);
 }
 
+#[track_caller]
+fn assert_names_the_last_release(cluster: &mut Cluster, node: usize) {
+    let reasons = cluster.unready_reasons(node);
+    assert!(reasons.contains(&format!("upgrade all nodes to {LAST_RELEASE} first")), "{reasons}");
+    assert!(!reasons.contains("--ended"), "the other nodes run: {reasons}");
+}
+
 #[test]
 fn a_node_that_skips_the_last_release_waits_and_can_return() {
     for mode in MODES {
@@ -40,11 +48,7 @@ fn a_node_that_skips_the_last_release_waits_and_can_return() {
             install(&mut cluster, 3, refused);
             // Longer than the others wait before they remove it.
             cluster.wait(60 * SECOND);
-            let reasons = cluster.unready_reasons(3);
-            assert!(
-                reasons.contains(&format!("upgrade all nodes to {LAST_RELEASE} first")),
-                "{reasons}"
-            );
+            assert_names_the_last_release(&mut cluster, 3);
             assert_eq!(cluster.send_once(1, "SET k v1"), "OK", "{Liveness} {mode:?}");
             assert!(cluster.send_once(3, "GET k").starts_with('-'));
             install(&mut cluster, 3, LAST_RELEASE);
@@ -56,9 +60,52 @@ fn a_node_that_skips_the_last_release_waits_and_can_return() {
 }
 
 #[test]
+fn a_node_does_not_join_while_one_old_member_runs() {
+    for mode in MODES {
+        let mut cluster = cluster_of([OLD, LAST_RELEASE, LAST_RELEASE], mode, 11_704);
+        // Only then would the node be admitted.
+        while cluster.controller_leader() != 2 {
+            let leader = cluster.controller_leader();
+            cluster.restart_with(leader, |_| {});
+            cluster.wait_stable();
+        }
+        install(&mut cluster, 3, CURRENT);
+        cluster.wait(10 * SECOND);
+        assert_names_the_last_release(&mut cluster, 3);
+        install(&mut cluster, 3, LAST_RELEASE);
+        cluster.wait_stable();
+
+        // The map still lists it, which is no reason to wait.
+        cluster.kill(1);
+        cluster.wait(5 * SECOND);
+        let added = cluster.join();
+        cluster.wait_until("it joins", |it| it.is_node_ready(added));
+    }
+}
+
+#[test]
+fn an_old_folder_does_not_start_alone_beside_its_refused_cluster() {
+    let config = Config { release: OLD, ..Config::default() };
+    let builder = Cluster::builder(1).config(config).by_hand().persistence(PersistenceMode::Always);
+    let mut cluster = builder.build(11_705);
+    let copy = cluster.disk(1).duplicate();
+    (0..2).for_each(|_| _ = cluster.join());
+    cluster.wait_stable();
+    cluster.kill(1);
+    cluster.mount(1, Some(copy));
+    install(&mut cluster, 1, CURRENT);
+    cluster.wait(20 * SECOND);
+    assert_names_the_last_release(&mut cluster, 1);
+}
+
+#[test]
 fn a_refused_member_is_never_taken_for_ended() {
     let mut cluster = cluster_of([OLD, LAST_RELEASE, LAST_RELEASE], None, 11_702);
+    // It joins while it cannot ask the old member.
+    cluster.split(&[1], &[3]);
     install(&mut cluster, 3, CURRENT);
+    cluster.wait_until("it joins", |it| it.is_node_ready(3));
+    cluster.heal();
     cluster.wait(10 * SECOND);
     // The second node leads, because only it reaches both others.
     for node in 1..=3 {
@@ -72,7 +119,7 @@ fn a_refused_member_is_never_taken_for_ended() {
     cluster.wait(90 * SECOND);
     assert_eq!(cluster.generation_of("k"), 1, "{Durability} recovered without the old member");
     install(&mut cluster, 2, LAST_RELEASE);
-    cluster.wait_until("the key is served", |it| !it.send_once(2, "GET k").starts_with('-'));
+    cluster.wait_until("it is ready", |it| it.is_node_ready(2));
     assert_eq!(cluster.send_once(2, "GET k"), "v2", "{Durability}");
 }
 

@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use scatterhoard_cluster::{IncompatibleMember, is_old_release};
 use scatterhoard_replication::copy::SavedPromises;
 use scatterhoard_ring::{
     ChangeError, ClusterId, ClusterMap, ColdStart, Company, Feature, Generation, GroupId,
@@ -269,10 +270,9 @@ impl<'a> Restart<'a> {
         match controller::advance(core, &collection, decision, make).await {
             Ok(Some(map)) => self.start(map, &others().map(|(addr, _)| addr).collect()).await,
             Ok(None) => Ok(Round::Waiting(reason)),
-            Err(obstacle)
-                if let Some((addr, refusal)) = collection.answers.refusals.first_key_value() =>
-            {
-                Ok(Round::Waiting(format!("refused by {addr}: {refusal}. The cluster {obstacle}")))
+            // The obstacle would advise giving up a node that runs.
+            Err(_) if let Some(refusal) = refusal_by_release(&collection, None) => {
+                Ok(Round::Waiting(refusal))
             }
             Err(obstacle) if !core.discovery.address.may_contact_members(&core.shared) => {
                 Ok(Round::Waiting(format!(
@@ -347,6 +347,11 @@ impl<'a> Restart<'a> {
             answers.refusals.iter().find(|it| answers.join_list.resolved.contains(it.0))
         {
             return Ok(Round::Waiting(format!("refused by {addr}: {refusal}")));
+        } else if let Some(refusal) =
+            refusal_by_release(collection, core.shared.peers.incompatible_member())
+        {
+            // The cluster may have grown since this folder was written.
+            return Ok(Round::Waiting(refusal));
         } else if !silent.is_empty() {
             return Ok(Round::Waiting(format!(
                 "no answer from {}; to start alone, remove them from --join",
@@ -470,4 +475,15 @@ impl<'a> Restart<'a> {
         controller::start_generation(self.core, map).await;
         Ok(Round::Member)
     }
+}
+
+/// The refusal of a queried node or of this caller, if it or this node has a release before the last one.
+fn refusal_by_release(
+    collection: &Collection,
+    caller: Option<IncompatibleMember>,
+) -> Option<String> {
+    let queried = collection.answers.refusals.iter().map(|(addr, reason)| (addr.ip(), reason));
+    let mut refusals = queried.chain(caller.iter().map(|it| (it.ip, &it.reason)));
+    let (ip, reason) = refusals.find(|(_, reason)| is_old_release(reason))?;
+    Some(format!("it cannot talk to the node at {ip}: {reason}"))
 }

@@ -5,6 +5,7 @@
 //! `bootstrap.rs` decides what follows from their answers. If an address does not answer, the node waits.
 //! `join_requests.rs` contains the other side.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,13 +15,14 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream;
 use scatterhoard_cluster::{
-    Gossip, GossipConfig, GossipSenders, IncompatibleMember, RpcError, Target, probe_port,
+    Gossip, GossipConfig, GossipSenders, IncompatibleMember, RpcError, Target, is_old_release,
+    probe_port,
 };
 use scatterhoard_replication::ControllerStateMachine;
 use scatterhoard_ring::{
     ClusterId, ClusterMap, ClusterSettings, ClusterVersion, DatabaseSettings, Epoch, Feature,
     Generation, InvariantError, LAST_RELEASE, Member, MemberState, NodeId, PartitionCount,
-    PersistenceMode,
+    PersistenceMode, cmp_last_release,
 };
 use tokio::time::Instant;
 use tracing::{info, warn};
@@ -471,6 +473,9 @@ pub(crate) async fn join(
         Ok(map) => {
             core.recovery.missing.record_member(first, &map);
             check_settings(core, &map)?;
+            if let Some(refusal) = refusal_by_old_member(core, &map).await {
+                return Ok(Some(refusal));
+            }
         }
         // If the map is of a later cluster version, the controller refuses this node, and says why.
         Err(CallError::Malformed(_)) => {}
@@ -499,6 +504,22 @@ pub(crate) async fn join(
         }
     }
     Ok(Some("the controller has no leader".to_owned()))
+}
+
+/// The refusal of a running member with a release before the last one. If this node joined through another member, it
+/// would be ready, and the upgrade of the next node would cost the majority. The map alone may list dead members.
+async fn refusal_by_old_member(core: &ControlContext, map: &ClusterMap) -> Option<String> {
+    let is_old = |it: &&Member| cmp_last_release(it.build().release).is_some_and(Ordering::is_lt);
+    let query = |addr| async move {
+        match discover(core, addr).await {
+            Err(DialFailure::Rejected(reason)) if is_old_release(&reason) => {
+                Some(format!("refused by {addr}: {reason}"))
+            }
+            Ok(_) | Err(_) => None,
+        }
+    };
+    let addresses = Vec::from_iter(map.members.values().filter(is_old).map(|it| it.endpoints.peer));
+    join_all(addresses.into_iter().map(query)).await.into_iter().flatten().next()
 }
 
 /// Checks that this node can work with the settings of a cluster. Must precede the join request: a member that stops
