@@ -5,7 +5,7 @@ use std::time::Duration;
 use scatterhoard_check::failure::Failure::Liveness;
 use scatterhoard_node::{ClusterVersion, PersistenceMode, Roles};
 use scatterhoard_sim::Traffic::{Tcp, Udp};
-use scatterhoard_sim::{Cluster, DiskFault};
+use scatterhoard_sim::{Cluster, DiskFault, ProcessState};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALL: [usize; 3] = [1, 2, 3];
@@ -79,6 +79,23 @@ fn the_third_node_leads_while_a_link_is_cut() {
         assert_eq!(cluster.describe().matches(r#""tolerated_failures":1"#).count(), 0);
         cluster.heal();
         cluster.wait_stable();
+    }
+}
+
+#[test]
+fn one_of_two_candidates_that_are_cut_apart_recovers_the_controller() {
+    for seed in 6750..6762 {
+        let mut cluster = Cluster::builder(4).slow_links(seed % 2 == 0).build(seed);
+        let leader = cluster.controller_leader();
+        let others = Vec::from_iter((1..=4).filter(|&it| it != leader));
+        let cut = seed as usize % 3;
+        cluster.split(&[others[cut]], &[others[(cut + 1) % 3]]);
+        cluster.wait(REACTION);
+        let leader = cluster.controller_leader();
+        cluster.restart_with(leader, |_| {});
+        cluster.wait_until("it is admitted", |it| {
+            matches!(it.process_state(leader), ProcessState::Member)
+        });
     }
 }
 

@@ -173,11 +173,23 @@ async fn request_promises(
     request: impl Request<Response = ()>,
     timeout: Duration,
 ) -> Result<(), PromiseError> {
-    let by = Instant::now() + timeout;
-    let calls = nodes
-        .iter()
-        .map(|(&node, &addr)| request.call(&core.shared.peers, Target { node, addr }, by));
-    let results = Vec::from_iter(join_all(calls).await.into_iter().zip(nodes.keys()));
+    let call = |(&node, &addr)| {
+        request.call(&core.shared.peers, Target { node, addr }, Instant::now() + timeout)
+    };
+    let mut results = Vec::new();
+    if collection.controller_has_absent() {
+        // An absent node may be a candidate, too. If both asked all at once, each could get a promise that the other
+        // needs, and neither would ever win. So both ask in the order of the ids, and stop at a refusal.
+        for node in nodes {
+            results.push(call(node).await);
+            if matches!(results.last(), Some(Err(CallError::NotExecuted(_)))) {
+                break;
+            }
+        }
+    } else {
+        results = join_all(nodes.iter().map(call)).await;
+    }
+    let results = Vec::from_iter(results.into_iter().zip(nodes.keys()));
     let unanswered = results.iter().filter(|it| matches!(it.0, Err(CallError::Unanswered(_))));
     *core.recovery.unpromising.lock() =
         Some((Instant::now(), unanswered.map(|it| *it.1).collect()));
