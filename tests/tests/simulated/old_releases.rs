@@ -6,7 +6,7 @@ use scatterhoard_check::failure::Failure::{Durability, Liveness};
 use scatterhoard_node::settings::Config;
 use scatterhoard_node::{ClusterVersion, PersistenceMode};
 use scatterhoard_ring::LAST_RELEASE;
-use scatterhoard_sim::Cluster;
+use scatterhoard_sim::{Cluster, Outage, ProcessState};
 
 const OLD: &str = "0.1.4";
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
@@ -84,6 +84,20 @@ fn a_node_does_not_join_while_one_old_member_runs() {
 }
 
 #[test]
+fn a_member_restarts_beside_an_old_node_that_was_refused() {
+    for mode in MODES {
+        let mut cluster = cluster_of([CURRENT; 3], mode, 11_706);
+        let stray = cluster.join();
+        cluster.wait_stable();
+        install(&mut cluster, stray, OLD);
+        cluster.wait(5 * SECOND);
+        install(&mut cluster, 1, CURRENT);
+        cluster.wait(10 * SECOND);
+        assert!(matches!(cluster.process_state(1), ProcessState::Member), "{Liveness} {mode:?}");
+    }
+}
+
+#[test]
 fn an_old_folder_does_not_start_alone_beside_its_refused_cluster() {
     let config = Config { release: OLD, ..Config::default() };
     let builder = Cluster::builder(1).config(config).by_hand().persistence(PersistenceMode::Always);
@@ -124,14 +138,19 @@ fn a_refused_member_is_never_taken_for_ended() {
 }
 
 #[test]
-fn folders_keep_all_writes_if_each_node_skips_the_last_release() {
-    let mut cluster = cluster_of([OLD; 3], Some(PersistenceMode::Always), 11_703);
-    install(&mut cluster, 3, CURRENT);
-    cluster.wait_until("the others write", |it| it.send_once(1, "SET k v1") == "OK");
-    for node in [2, 1] {
-        install(&mut cluster, node, CURRENT);
-        cluster.wait(40 * SECOND);
+fn folders_wait_for_the_last_old_member_if_each_node_skips_the_last_release() {
+    for mode in [PersistenceMode::Always, PersistenceMode::Snapshot] {
+        let mut cluster = cluster_of([OLD; 3], Some(mode), 11_703);
+        install(&mut cluster, 3, CURRENT);
+        cluster.wait_until("the others write", |it| it.send_once(1, "SET k v1") == "OK");
+        install(&mut cluster, 2, CURRENT);
+        cluster.wait(60 * SECOND);
+        assert_names_the_last_release(&mut cluster, 2);
+        let refusal = cluster.confirm_ended(2, "n1").unwrap_err();
+        assert!(refusal.contains("n1 is alive"), "{refusal}");
+        cluster.end_processes(&[1], Outage::Stop);
+        cluster.restart_with(1, |config| config.release = CURRENT);
+        cluster.wait_stable();
+        assert_eq!(cluster.get("k"), Some("v1".to_owned()), "{Durability} {mode:?}");
     }
-    cluster.wait_stable();
-    assert_eq!(cluster.get("k"), Some("v1".to_owned()), "{Durability}");
 }

@@ -174,6 +174,13 @@ impl<'a> Restart<'a> {
                 return Ok(Round::Waiting(reason.to_owned()));
             }
         };
+        // Such a node runs, and may have writes that a recovery without it would lose. If a member answers, the join decides.
+        if let Some((addr, refusal)) =
+            collection.answers.refusals.iter().find(|it| is_old_release(it.1))
+            && !collection.answers.of(map.cluster).any(|(_, it)| it.is_admitted)
+        {
+            return Ok(Round::Waiting(format!("refused by {addr}: {refusal}")));
+        }
         if collection.follow_relocation(core, self.storage).await {
             return Ok(Round::Waiting("another node starts the cluster".to_owned()));
         }
@@ -270,10 +277,6 @@ impl<'a> Restart<'a> {
         match controller::advance(core, &collection, decision, make).await {
             Ok(Some(map)) => self.start(map, &others().map(|(addr, _)| addr).collect()).await,
             Ok(None) => Ok(Round::Waiting(reason)),
-            // The obstacle would advise giving up a node that runs.
-            Err(_) if let Some(refusal) = refusal_by_release(&collection, None) => {
-                Ok(Round::Waiting(refusal))
-            }
             Err(obstacle) if !core.discovery.address.may_contact_members(&core.shared) => {
                 Ok(Round::Waiting(format!(
                     "its data folder is at a new address. If its cluster still runs, add a member to --join. Otherwise the cluster {obstacle}"
@@ -347,11 +350,14 @@ impl<'a> Restart<'a> {
             answers.refusals.iter().find(|it| answers.join_list.resolved.contains(it.0))
         {
             return Ok(Round::Waiting(format!("refused by {addr}: {refusal}")));
-        } else if let Some(refusal) =
-            refusal_by_release(collection, core.shared.peers.incompatible_member())
+        } else if let Some(IncompatibleMember { ip, reason }) =
+            core.shared.peers.incompatible_member()
+            && is_old_release(&reason)
         {
-            // The cluster may have grown since this folder was written.
-            return Ok(Round::Waiting(refusal));
+            // The cluster has grown since this folder was written.
+            return Ok(Round::Waiting(format!(
+                "a member at {ip} expects this node, but cannot talk to it: {reason}"
+            )));
         } else if !silent.is_empty() {
             return Ok(Round::Waiting(format!(
                 "no answer from {}; to start alone, remove them from --join",
@@ -475,15 +481,4 @@ impl<'a> Restart<'a> {
         controller::start_generation(self.core, map).await;
         Ok(Round::Member)
     }
-}
-
-/// The refusal of a queried node or of this caller, if it or this node has a release before the last one.
-fn refusal_by_release(
-    collection: &Collection,
-    caller: Option<IncompatibleMember>,
-) -> Option<String> {
-    let queried = collection.answers.refusals.iter().map(|(addr, reason)| (addr.ip(), reason));
-    let mut refusals = queried.chain(caller.iter().map(|it| (it.ip, &it.reason)));
-    let (ip, reason) = refusals.find(|(_, reason)| is_old_release(reason))?;
-    Some(format!("it cannot talk to the node at {ip}: {reason}"))
 }

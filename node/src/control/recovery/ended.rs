@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use scatterhoard_cluster::Target;
+use scatterhoard_cluster::{Target, is_old_release};
 use scatterhoard_replication::failpoints::{self, TraceEvent};
 use scatterhoard_ring::{ClusterMap, Evidence, MemberEvent, NodeId, member_change};
 use tokio::time::Instant;
@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 
 use super::answer::Answer;
 use super::collect::{CollectError, Collection};
-use super::propose;
+use super::{propose, record_of};
 use crate::control::context::ControlContext;
 use crate::control::messages::NodeEndedRequest;
 use crate::peer::request::{CallError, Request as _};
@@ -67,8 +67,12 @@ pub(crate) async fn confirm_ended(
     let mut evidence = Evidence::default();
     if map.persistence.is_on() {
         // A node that has returned without its folder has the name, too.
-        evidence = Collection::collect(core).await?.evidence;
+        let collection = Collection::collect(core).await?;
+        evidence = collection.evidence;
         found.retain(|&node| !evidence.folders.contains_key(&node));
+        // A node that starts has no gossip, so only the refusal shows that a node of an old release runs.
+        let refusal_of = |node| collection.answers.refusals.get(&record_of(&map, node)?.peer);
+        found.retain(|&node| !refusal_of(node).is_some_and(|it| is_old_release(it)));
     } else {
         found.truncate(1);
     }

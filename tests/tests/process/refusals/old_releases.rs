@@ -1,4 +1,5 @@
 //! Nodes of a release before the last one are refused. No node creates a cluster or loses its data because of that.
+#![expect(clippy::disallowed_methods, reason = "the faked peers have real threads")]
 
 use std::fs;
 use std::io::{self, Read, Write};
