@@ -151,6 +151,12 @@ impl Plan {
             cluster.restart_while_full();
         }
         if self.has_operator {
+            // Its new nodes get the configured limit, and a lower one from a fault would cause a true warning.
+            if !self.ends_full && self.config.maxmemory > 0 {
+                cluster.wait_until("the limits are equal", |it| {
+                    it.limit_memory(self.config.maxmemory)
+                });
+            }
             let mut sequence = Sequence::draw(cluster.seed);
             sequence.acts.truncate(2);
             cluster.operate(sequence);
