@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use scatterhoard_ring::{NodeId, Reason};
+use scatterhoard_ring::{Member, NodeId, Reason};
 
 use super::answer::Answer;
 use super::collect::Collection;
@@ -58,7 +58,20 @@ impl Collection {
                 self.describe(*node)
             ),
             Reason::NotMember(node) => {
-                format!("waits for {}, which has the best copy, to join", self.describe(*node))
+                let wait =
+                    format!("waits for {}, which has the best copy, to join", self.describe(*node));
+                // Its earlier process keeps its name, and is never removed if it has the only replica.
+                let processes =
+                    self.evidence.folders.get(node).into_iter().flat_map(|it| &it.processes);
+                let mut unproven = processes.filter(|it| !self.evidence.ended.contains(it));
+                match unproven.find_map(|it| self.cluster_map.members.get(it)) {
+                    Some(Member { name, endpoints, .. }) => format!(
+                        "{wait}. It has the data folder of {name}. If that node has moved, and no longer runs at {}: {}",
+                        endpoints.peer,
+                        ended_command(std::iter::once(name.clone()))
+                    ),
+                    None => wait,
+                }
             }
             Reason::Damaged(files) => {
                 let files = files

@@ -324,3 +324,32 @@ fn status_names_the_command_that_ends_a_wait_after_a_removal() {
         assert_serves(&mut cluster, 2);
     }
 }
+
+#[test]
+fn the_status_names_the_command_if_the_only_replicas_return_at_new_addresses() {
+    let mut cluster = builder(3, Always).replicas(1).partitions(3).build(seed());
+    let keys = ["a", "b", "c"];
+    keys.iter().for_each(|key| _ = cluster.set(key, "kept").acked());
+    let survivor = cluster.controller_leader();
+    let others = Vec::from_iter(ALL.into_iter().filter(|&it| it != survivor));
+    // Each is admitted again, and crashes before its partition is recovered.
+    for &node in &others {
+        cluster.kill(node);
+        cluster.restart(node);
+        while !matches!(cluster.process_state(node), ProcessState::Member) {
+            cluster.wait(SECOND / 1000);
+        }
+        cluster.crash(node);
+    }
+    // Gossip must have noticed the crashes, or the names would be refused.
+    cluster.wait(15 * SECOND);
+    for node in others {
+        let moved = cluster.move_to_new_host(node);
+        cluster.set_join_list(moved, &[survivor]);
+    }
+    cluster.wait(15 * SECOND);
+    cluster.wait_until("the named commands end the wait", |it| {
+        it.run_named_command(survivor);
+        keys.iter().all(|key| send(it, survivor, &format!("GET {key}")) == "kept")
+    });
+}
