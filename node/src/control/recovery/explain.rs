@@ -57,22 +57,7 @@ impl Collection {
                  empty, restart that node. To use such copies: {CONTINUE}",
                 self.describe(*node)
             ),
-            Reason::NotMember(node) => {
-                let wait =
-                    format!("waits for {}, which has the best copy, to join", self.describe(*node));
-                // Its earlier process keeps its name, and is never removed if it has the only replica.
-                let processes =
-                    self.evidence.folders.get(node).into_iter().flat_map(|it| &it.processes);
-                let mut unproven = processes.filter(|it| !self.evidence.ended.contains(it));
-                match unproven.find_map(|it| self.cluster_map.members.get(it)) {
-                    Some(Member { name, endpoints, .. }) => format!(
-                        "{wait}. It has the data folder of {name}. If that node has moved, and no longer runs at {}: {}",
-                        endpoints.peer,
-                        ended_command(std::iter::once(name.clone()))
-                    ),
-                    None => wait,
-                }
-            }
+            Reason::NotMember(node) => self.explain_missing_join(*node),
             Reason::Damaged(files) => {
                 let files = files
                     .iter()
@@ -114,6 +99,22 @@ impl Collection {
     fn command_for_ended(&self, node: NodeId) -> String {
         let open = self.evidence.ended.difference(&self.evidence.given_up).copied();
         self.command(&open.filter(|&it| self.cluster_map.lists(it)).chain([node]).collect())
+    }
+
+    /// The wait for a node that has the best copy, and is no member.
+    fn explain_missing_join(&self, node: NodeId) -> String {
+        let wait = format!("waits for {}, which has the best copy, to join", self.describe(node));
+        // Its earlier process keeps its name, and is never removed if it has the only replica.
+        let processes = self.evidence.folders.get(&node).into_iter().flat_map(|it| &it.processes);
+        let mut unproven = processes.filter(|it| !self.evidence.ended.contains(it));
+        match unproven.find_map(|it| self.cluster_map.members.get(it)) {
+            Some(Member { name, endpoints, .. }) => format!(
+                "{wait}. It has the data folder of {name}. If that node has moved, and no longer runs at {}: {}",
+                endpoints.peer,
+                ended_command(std::iter::once(name.clone()))
+            ),
+            None => wait,
+        }
     }
 
     /// The name of a node, or its peer address if the map has none.
