@@ -122,6 +122,8 @@ pub enum Feature {
     KeySamples,
     /// Steps with the last uses of keys.
     LoggedUses,
+    /// Followers report the written end of their files, for which commits wait in the mode `everysec`.
+    WrittenEnds,
 }
 
 impl Feature {
@@ -155,6 +157,7 @@ impl Feature {
             | Self::CommandTimes
             | Self::KeySamples
             | Self::LoggedUses => ClusterVersion(6),
+            Self::WrittenEnds => ClusterVersion(7),
         }
     }
 
@@ -182,6 +185,7 @@ impl Feature {
             Self::CommandTimes => "the time of a forwarded command",
             Self::KeySamples => "a sample of keys",
             Self::LoggedUses => "the last uses of keys",
+            Self::WrittenEnds => "the written end of a follower's file",
             Self::FollowerCounts => "a wait for followers",
             Self::RowWrites => "HOARD.WRITE, or a pending update or initial value",
             Self::Sources => "the source of a recovery",
