@@ -6,6 +6,15 @@ import type { Address } from "./address.js";
 import { Connection } from "./connection.js";
 import { type Command, type Reply, textOf, throwErrors } from "./resp.js";
 
+/**
+ * A user may lack the permission for the first command, and release 0.1.5 lacks the second. With it, the requests that
+ * share a connection do not wait for each other: only those for one key need their order.
+ */
+const OPTIONAL: readonly Command[] = [
+  ["CLIENT", "SETINFO", "LIB-NAME", "scatterhoard-js"],
+  ["CLIENT", "INDEPENDENT", "ON"],
+];
+
 /** The settings of a connection. */
 export interface Route {
   addresses: readonly Address[];
@@ -46,12 +55,11 @@ async function logIn(connection: Connection, { username, password, options }: Ad
 }
 
 async function prepare(connection: Connection, address: Address, route: Route): Promise<void> {
-  const commands: Command[] = [["CLIENT", "SETINFO", "LIB-NAME", "scatterhoard-js"]];
+  const commands: Command[] = [...OPTIONAL];
   if (address.database) commands.push(["SELECT", address.database]);
   if (route.isTracked) commands.push(["CLIENT", "TRACKING", "ON"]);
   commands.push(["HOARD.PROBE"]);
-  // A user needs no permission for the first command.
-  const [, ...replies] = await connection.exchange({ commands, deadline: now() + route.timeoutMs });
+  const replies = (await connection.exchange({ commands, deadline: now() + route.timeoutMs })).slice(OPTIONAL.length);
   if (isUnknownCommand(replies.at(-1))) {
     throw new Error("it is not a Scatterhoard node: it lacks HOARD.PROBE, like Redis, Valkey and ports for Sentinel");
   }

@@ -9,6 +9,13 @@ from ..errors import Error, NotDone, Unavailable, WrongServer
 
 PROBE = (b"HOARD.PROBE",)
 
+# A user may lack the permission for the first command, and release 0.1.5 lacks the second. With it, the requests that share a
+# connection do not wait for each other: only those for one key need their order.
+_OPTIONAL: tuple[Command, ...] = (
+    (b"CLIENT", b"SETINFO", b"LIB-NAME", b"scatterhoard-python"),
+    (b"CLIENT", b"INDEPENDENT", b"ON"),
+)
+
 
 async def log_in(connection: Connection, address: Address, timeout: float) -> None:
     command: Command = (b"HELLO", b"3")
@@ -38,12 +45,13 @@ async def log_in(connection: Connection, address: Address, timeout: float) -> No
 
 async def prepare(connection: Connection, address: Address, timeout: float, *, is_tracked: bool) -> Reply:
     """Returns the reply to the first probe."""
-    commands: list[Command] = [(b"CLIENT", b"SETINFO", b"LIB-NAME", b"scatterhoard-python")]
+    commands: list[Command] = []
     if address.database:
         commands.append((b"SELECT", b"%d" % address.database))
     if is_tracked:
         commands.append((b"CLIENT", b"TRACKING", b"ON"))
-    _optional, *others, probe = await _ask(connection, address, [*commands, PROBE], timeout)
+    replies = await _ask(connection, address, [*_OPTIONAL, *commands, PROBE], timeout)
+    *others, probe = replies[len(_OPTIONAL) :]
     if isinstance(probe, Error) and "unknown command" in str(probe):
         raise WrongServer(
             f"{address.label} is not the any-key port of a Scatterhoard node: it lacks HOARD.PROBE, like Redis, "
