@@ -1,17 +1,20 @@
 /** The public interface of a cache. It checks arguments, and converts between keys and names. */
 import { types } from "node:util";
-import { type CachedFunction, type CachedOptions, cacheFunction } from "./cached.js";
 import { throwErrors } from "./connection/resp.js";
 import { InDoubt } from "./errors.js";
+import { type Backend, type CachedFunction, type CachedOptions, cacheFunction } from "./functions/cached.js";
+import { FunctionNames } from "./functions/names.js";
 import { type Key, encodeKey, encodeTag } from "./keys.js";
 import { Levels, MISS } from "./levels.js";
-import { Lifetime, PERIODS_MIN, type SetOptions } from "./lifetime.js";
+import { Lifetime, type SetOptions } from "./lifetime.js";
 import { Call, type CallContext } from "./loading/call.js";
 import { Flights } from "./loading/flights.js";
+import { Periods } from "./loading/periods.js";
 import { type Refresh, Refreshes, parseRefresh } from "./loading/refreshes.js";
-import { type LoadRequest, Source } from "./loading/source.js";
+import { type LoadRequest, Source, loaderOf } from "./loading/source.js";
 import { Verifier } from "./loading/verifier.js";
 import { Log } from "./log.js";
+import { NameMap } from "./name-map.js";
 import { RunningWork } from "./running-work.js";
 import { abortable, keepAlive, now } from "./runtime.js";
 import { type CacheOptions, checkOptions, parseSettings } from "./settings.js";
@@ -49,8 +52,11 @@ export class Cache<Value = unknown> {
   readonly #updates: Updates;
   readonly #context: CallContext;
   readonly #defaultLifetime: Lifetime;
-  /** Created at its first use, so that other caches pay nothing for it. */
+  readonly #calls = new RunningWork();
+  // Created at their first use, so that other caches pay nothing for them.
   #refreshes?: Refreshes;
+  #periods?: Periods;
+  #backend?: Backend;
 
   constructor(options: CacheOptions) {
     const settings = parseSettings(options);
@@ -98,9 +104,9 @@ export class Cache<Value = unknown> {
   }
 
   /**
-   * Like `getOrLoad`, and then one of all processes reloads the key once per period, as long as it is read. The loader,
-   * the period and the options of the first call stay in use. A refresh runs outside the `AsyncLocalStorage` of the call.
-   * If it fails, it is logged and repeated. The value lives for at least two periods, unless the call sets `ttlMs`.
+   * Like `getOrLoad`, but the first call after each period reloads the value, also one from `set`. Meanwhile, other
+   * callers get the old value. It lives for at least two periods, unless the call sets `ttlMs`. For reloads that no caller
+   * waits for, use the option `refresh` of `cached`.
    */
   async getOrLoadRefreshed<Loaded extends Value | undefined>(
     key: Key,
@@ -111,24 +117,21 @@ export class Cache<Value = unknown> {
   async getOrLoadRefreshed(key: Key, refresh: Refresh, loader: Loader, options: LoadOptions = {}): Promise<unknown> {
     const { settings } = this.#levels;
     const name = this.#nameOf(key);
-    const requested = parseRefresh(refresh);
-    const times = this.#refreshes?.timesOf(name) ?? requested;
+    const { everyMs } = parseRefresh(refresh);
     checkOptions(options, REFRESHED_OPTIONS);
     this.#checkLoad(loader, options);
-    const { ttlMs = Math.max(settings.ttlMs, PERIODS_MIN * times.everyMs), tags, signal } = options;
-    const lifetime = new Lifetime(settings, { ttlMs, tags }, times.everyMs);
-    const request = { loader: loaderOf(name, loader), origin: loader, lifetime, signal: undefined };
-    const near = this.#getNearAndVerify(name, loader);
-    const read = near === MISS ? this.#loadOne(name, { ...request, signal }) : Promise.resolve(near);
-    this.#refreshes ??= new Refreshes(this.#context);
-    this.#refreshes.register(name, times, request, read);
-    return read;
+    const { ttlMs, tags, signal } = options;
+    const lifetime = new Lifetime(settings, { ttlMs, tags }, everyMs);
+    const dueInMs = (this.#periods ??= new Periods()).check(name, everyMs);
+    const near = dueInMs === undefined ? this.#getNearAndVerify(name, loader) : MISS;
+    if (near !== MISS) return near;
+    return this.#loadOne(name, { loader: loaderOf(name, loader), origin: loader, lifetime, signal, dueInMs });
   }
 
-  /** Stops the refreshes of a key by this cache. A running one is still stored. */
+  /** Like `stopRefreshing` of a cached function, for the key of one of its calls. */
   stopRefreshing(key: Key): void {
     const name = this.#nameOf(key);
-    this.#refreshes?.stop([name]);
+    this.#refreshes?.stop(name);
   }
 
   /**
@@ -143,7 +146,7 @@ export class Cache<Value = unknown> {
     const named = this.#namesOf(keys);
     const lifetime = this.#checkLoad(loader, options);
     const loadMany: LoadRequest["loader"] = async (names, signal) => {
-      const keysByName = new Map(named);
+      const keysByName = new NameMap(named);
       const missing = names.map((name) => keysByName.get(name)!);
       const loaded = await loader(missing, { signal });
       if (!types.isMap(loaded)) throw new TypeError("the loader of a batch must return a Map from keys to values");
@@ -153,19 +156,23 @@ export class Cache<Value = unknown> {
         this.#levels.log.warnOnce("a loader returned keys that were not requested, so the missing ones are not cached");
         return values;
       }
-      return new Map(names.map((name) => [name, values.get(name)]));
+      return new NameMap(names.map((name) => [name, values.get(name)]));
     };
     return this.#readMany(named, { loader: loadMany, origin: loader, lifetime, signal: options?.signal });
   }
 
-  /** Returns a function that caches its results. The name must be unique within this cache. */
+  /**
+   * Returns a function that caches its results. Throws if another function of this cache has the name. If `NODE_ENV` is
+   * "development", the new function replaces the old one and its results instead, so that hot reloading works.
+   */
   cached<Args extends unknown[], Result extends Awaitable<Value | undefined>, This = unknown>(
     name: string,
     original: (this: This, ...args: Args) => Result,
     options: NoInfer<CachedOptions<Args, This>> = {},
   ): CachedFunction<Args, Awaited<Result>, This> {
-    const { settings, log } = this.#levels;
-    return cacheFunction(this as Cache, { name, original, options, types: settings.types, log });
+    this.#backend ??= this.#createBackend();
+    const cached = cacheFunction(this.#backend, name, original as () => unknown, options as CachedOptions<unknown[]>);
+    return cached as CachedFunction<Args, Awaited<Result>, This>;
   }
 
   /** Reads without loading. Rejects with `NotDone` if the cluster is unavailable. */
@@ -223,8 +230,7 @@ export class Cache<Value = unknown> {
 
   /** Like `delete`, for all values of this cache. The cluster checks each key of the database, so prefer tags. */
   async clear(): Promise<void> {
-    this.#context.flights.detach();
-    throwErrors(await this.#wait(this.#updates.invalidate("PREFIX", [this.#levels.settings.prefix])));
+    await this.#clearPrefix(this.#levels.settings.prefix);
   }
 
   stats(): Stats {
@@ -239,20 +245,53 @@ export class Cache<Value = unknown> {
   }
 
   /**
-   * Waits for running calls and loads, and closes the connection unless other caches use it. Rejects with `InDoubt` if
-   * invalidations are still pending after another attempt; their retries continue. A later call connects again.
-   * Periodic refreshes end.
+   * Waits for running calls and loads, and closes the connection unless other caches or later calls use it. Rejects with
+   * `InDoubt` if invalidations are still pending after another attempt; their retries continue. A later call connects
+   * again. Periodic refreshes end.
    */
   async close(): Promise<void> {
     const { settings, invalidations, client, near } = this.#levels;
-    this.#refreshes?.stop();
-    await keepAlive(this.#context.running.waitUntilIdle(now() + settings.hungMs));
+    const deadline = now() + settings.hungMs;
+    this.#refreshes?.stopPrefix("");
+    await keepAlive(this.#calls.waitForEarlier(deadline));
+    // These include the loads that the calls have left behind.
+    await keepAlive(this.#context.running.waitForEarlier(deadline));
     this.#context.verifier?.stop();
     await keepAlive(invalidations.flush());
     near?.clear();
-    client.close();
+    if (!this.#calls.hasLaterWork && !this.#context.running.hasLaterWork) client.close();
     if (invalidations.pendingCount > 0)
       throw new InDoubt(`${invalidations.pendingCount} invalidations were not confirmed`);
+  }
+
+  #createBackend(): Backend {
+    const { settings, log } = this.#levels;
+    const replace = (key: string) => {
+      this.#refreshes?.stopPrefix(this.#nameOf(key));
+      return this.#clearPrefix(this.#nameOf(key));
+    };
+    return {
+      settings,
+      log,
+      names: new FunctionNames(log, replace),
+      nameOf: (key) => this.#nameOf(key),
+      getNear: (name) => this.#getNear(name),
+      isRefreshed: (name) => this.#refreshes?.has(name) ?? false,
+      read: (name, near, request, refresh) => {
+        if (near !== MISS) this.#verifyNear([name], request);
+        const read = near === MISS ? this.#loadOne(name, request) : Promise.resolve(near);
+        if (refresh) (this.#refreshes ??= new Refreshes(this.#context)).register(name, refresh, request, read);
+        return read;
+      },
+      stopRefreshing: (key) => this.stopRefreshing(key),
+      deleteMany: (keys) => this.deleteMany(keys),
+      invalidateTag: (tag) => this.invalidateTag(tag),
+    };
+  }
+
+  async #clearPrefix(prefix: string): Promise<void> {
+    this.#context.flights.detach();
+    throwErrors(await this.#wait(this.#updates.invalidate("PREFIX", [prefix])));
   }
 
   #nameOf(key: unknown): string {
@@ -264,8 +303,13 @@ export class Cache<Value = unknown> {
     return [...keys].map((key) => [this.#nameOf(key), key]);
   }
 
-  #byName(entries: Iterable<readonly [unknown, unknown]>): Map<string, unknown> {
-    return new Map(Array.from(new Map(entries), ([key, value]) => [this.#nameOf(key), value]));
+  #byName(entries: Iterable<readonly [unknown, unknown]>): NameMap<unknown> {
+    const values = new NameMap<unknown>();
+    for (const entry of entries) {
+      if (typeof entry !== "object") throw new TypeError("expected a Map, or pairs of keys and values");
+      values.set(this.#nameOf(entry[0]), entry[1]);
+    }
+    return values;
   }
 
   #lifetimeOf(options: SetOptions | undefined, known: string[]): Lifetime {
@@ -281,7 +325,7 @@ export class Cache<Value = unknown> {
     return this.#lifetimeOf(options, LOAD_OPTIONS);
   }
 
-  #load(names: string[], request: LoadRequest): Promise<Map<string, unknown>> {
+  #load(names: string[], request: LoadRequest): Promise<NameMap<unknown>> {
     return this.#wait(new Call(this.#context, request, names).run(), request.signal);
   }
 
@@ -290,14 +334,14 @@ export class Cache<Value = unknown> {
     return this.#levels.getNear(name);
   }
 
-  #verifyNear(names: string[], loader: LoadRequest["loader"]): void {
+  #verifyNear(names: string[], request: Pick<LoadRequest, "loader" | "functionName">): void {
     const { near } = this.#levels;
-    if (near) this.#context.verifier?.sample(near.freshOf(names), loader);
+    if (near) this.#context.verifier?.sample(near.freshOf(names), request);
   }
 
   #getNearAndVerify(name: string, loader: Loader): unknown {
     const near = this.#getNear(name);
-    if (this.#context.verifier && near !== MISS) this.#verifyNear([name], loaderOf(name, loader));
+    if (this.#context.verifier && near !== MISS) this.#verifyNear([name], { loader: loaderOf(name, loader) });
     return near;
   }
 
@@ -307,11 +351,11 @@ export class Cache<Value = unknown> {
 
   /** Returns the values in the order of the keys. */
   async #readMany<K>(named: [string, K][], request?: LoadRequest) {
-    const values = new Map(named.map(([name]) => [name, this.#getNear(name)]));
+    const values = new NameMap(named.map(([name]) => [name, this.#getNear(name)]));
     const missing = [...values.keys()].filter((name) => values.get(name) === MISS);
     if (request && this.#context.verifier) {
       const hits = [...values.keys()].filter((name) => values.get(name) !== MISS);
-      this.#verifyNear(hits, request.loader);
+      this.#verifyNear(hits, request);
     }
     if (missing.length > 0) {
       const read = request ? this.#load(missing, request) : this.#wait(this.#levels.getRemote(missing));
@@ -322,11 +366,7 @@ export class Cache<Value = unknown> {
   }
 
   #wait<T>(work: Promise<T>, signal?: AbortSignal): Promise<T> {
-    this.#context.running.add(work);
+    this.#calls.add(work);
     return keepAlive(abortable(work, signal));
   }
-}
-
-function loaderOf(name: string, loader: Loader): LoadRequest["loader"] {
-  return async (_, signal) => new Map([[name, await loader({ signal })]]);
 }

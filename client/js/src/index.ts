@@ -1,5 +1,5 @@
 export { Cache, type LoadOptions, type LoaderContext } from "./cache.js";
-export type { CachedFunction, CachedOptions } from "./cached.js";
+export type { CachedFunction, CachedOptions } from "./functions/cached.js";
 export * from "./errors.js";
 export { IdError } from "./ids/error.js";
 export { IdGenerator, type IdsConfig } from "./ids/generator.js";

@@ -10,6 +10,7 @@ import { Link } from "./connection/link.js";
 import { type Command, type Reply, isTooLarge } from "./connection/resp.js";
 import { CacheError, PermissionDenied, WrongServer } from "./errors.js";
 import type { Log } from "./log.js";
+import { NameMap } from "./name-map.js";
 import type { Tracking } from "./near/tracking.js";
 import { detached, shared, sleep } from "./runtime.js";
 import type { Settings } from "./settings.js";
@@ -26,7 +27,11 @@ const retrying = shared("invalidations", () => new Set<Invalidations>());
 
 export class Invalidations {
   /** The number of the last failure of each target. Only an attempt that began after this failure can confirm it. */
-  private readonly pending: Record<Scope, Map<string, number>> = { KEY: new Map(), TAG: new Map(), PREFIX: new Map() };
+  private readonly pending: Record<Scope, NameMap<number>> = {
+    KEY: new NameMap(),
+    TAG: new NameMap(),
+    PREFIX: new NameMap(),
+  };
   private failuresCount = 0;
   private readonly databases: string[];
 

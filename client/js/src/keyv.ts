@@ -25,13 +25,12 @@ export type KeyvScatterhoardOptions = Omit<
 >;
 
 export class KeyvScatterhoard extends EventEmitter {
-  /** Set by Keyv. */
-  namespace: string | undefined;
   /** Required by Keyv 5. */
   readonly opts = {};
   #isKeyv6 = false;
-  /** That of the first Keyv, once there is a second. */
-  #firstNamespace?: string;
+  #namespace?: string;
+  #hasKeyv = false;
+  #isShared = false;
   readonly #cache: Cache;
   readonly #name: string;
   readonly #log: Log;
@@ -46,9 +45,26 @@ export class KeyvScatterhoard extends EventEmitter {
     this.#name = options.name;
     // Each Keyv listens for errors before it sets its namespace. A single one may change its namespace.
     this.on("newListener", (event) => {
-      if (event !== "error" || this.listenerCount("error") === 0) return;
-      this.#firstNamespace ??= this.namespace ?? (this.#isKeyv6 ? "" : undefined);
+      if (event !== "error") return;
+      this.#isShared ||= this.#hasKeyv;
+      // Keyv 6 may set no namespace.
+      this.#hasKeyv ||= this.#isKeyv6;
     });
+  }
+
+  /** Set by Keyv. It hides the errors of calls, but not this one. */
+  get namespace(): string | undefined {
+    return this.#namespace;
+  }
+
+  set namespace(namespace: string | undefined) {
+    if (this.#isShared && (namespace ?? "") !== (this.#namespace ?? "")) {
+      throw new TypeError(
+        "several Keyv objects share a store, which would mix their namespaces; give each its own store",
+      );
+    }
+    this.#hasKeyv ||= this.listenerCount("error") > 0;
+    this.#namespace = namespace;
   }
 
   /** Only Keyv 6 reads this. It then passes Unix times for durations, and expects a list from `deleteMany`. */
@@ -80,8 +96,9 @@ export class KeyvScatterhoard extends EventEmitter {
       await this.#cache.set(this.#keyOf(key), value, { ttlMs: this.#ttlOf(ttlOrDeadline), tags: [this.#tag()] });
       return true;
     } catch (error) {
-      // Keyv hides errors by default, so the old value would return after the outage. A failed delete is retried.
+      // Keyv hides errors by default, so the old value would stay. A failed delete is retried.
       if (error instanceof Unavailable) this.delete(key).catch(() => undefined);
+      else if (error instanceof RangeError) await this.delete(key);
       throw error;
     }
   }
@@ -113,8 +130,9 @@ export class KeyvScatterhoard extends EventEmitter {
     const isNumeric = typeof time === "string" ? time.trim() !== "" : ["number", "bigint"].includes(typeof time);
     const timeMs = isNumeric ? Number(time) : NaN;
     if (Number.isNaN(timeMs)) {
-      const effect = typeof time === "number" ? "the value is not stored" : "it is ignored";
-      this.#log.warnOnce(`the time to live ${inspect(time)} is not a number of milliseconds, so ${effect}`);
+      const message = `the time to live ${inspect(time)} is not a number of milliseconds, so the value is not stored`;
+      this.#log.warnOnce(message);
+      throw new RangeError(message);
     }
     if (typeof time === "number") return Math.max(0, this.#isKeyv6 ? time - Date.now() : time);
     // For Keyv, 0 means no time to live.
@@ -122,18 +140,10 @@ export class KeyvScatterhoard extends EventEmitter {
   }
 
   #keyOf(key: string): Key {
-    return [this.#checkedNamespace(), key];
+    return [this.#namespace ?? "", key];
   }
 
   #tag(): string {
-    return `keyv:${this.#name}:${this.#checkedNamespace()}`;
-  }
-
-  #checkedNamespace(): string {
-    const namespace = this.namespace ?? "";
-    if (namespace !== (this.#firstNamespace ?? namespace)) {
-      this.#log.warnOnce("several Keyv objects share a store, which mixes their namespaces; give each its own store");
-    }
-    return namespace;
+    return `keyv:${this.#name}:${this.#namespace ?? ""}`;
   }
 }

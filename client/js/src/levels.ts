@@ -9,6 +9,7 @@ import { Invalidations } from "./invalidations.js";
 import { NAME_BYTES_MAX } from "./keys.js";
 import { Unstorable } from "./loading/unstorable.js";
 import { type Log, messageOf } from "./log.js";
+import { NameMap } from "./name-map.js";
 import { NearCache } from "./near/near-cache.js";
 import type { Tracking } from "./near/tracking.js";
 import { now } from "./runtime.js";
@@ -39,7 +40,7 @@ interface Times {
 }
 
 export type Lookup =
-  | ({ kind: "hit"; template: Template; grant?: Grant } & Times)
+  | ({ kind: "hit"; template: Template; stored?: Buffer; grant?: Grant } & Times)
   | { kind: "miss" | "unreadable"; grant?: Grant }
   /** Another caller has the lease. */
   | { kind: "leased"; leftMs: number; grant?: undefined }
@@ -88,8 +89,8 @@ export class Levels {
   }
 
   /** Returns a value or `undefined` for each name, from the cluster. Throws the first error. */
-  async getRemote(names: readonly string[]): Promise<Map<string, unknown>> {
-    const values = new Map<string, unknown>();
+  async getRemote(names: readonly string[]): Promise<NameMap<unknown>> {
+    const values = new NameMap<unknown>();
     for (const [name, lookup] of await this.read(names, [], { timeoutMs: this.settings.patienceMs })) {
       if (lookup.kind === "bypassed" && lookup.error) throw lookup.error;
       const value = lookup.kind === "hit" ? this.copy(lookup.template) : MISS;
@@ -101,13 +102,13 @@ export class Levels {
   }
 
   /** Reads distinct names, and asks for load leases. The caller must use or release each grant. */
-  acquire(names: readonly string[], { isUntraced = false } = {}): Promise<Map<string, Lookup>> {
+  acquire(names: readonly string[], { isUntraced = false } = {}): Promise<NameMap<Lookup>> {
     const { leaseMs, timeoutMs } = this.settings;
     return this.read(names, ["LEASE", Math.ceil(leaseMs), "STALE"], { timeoutMs, isUntraced });
   }
 
   /** Reads from the cluster, without counts or a span. */
-  peek(names: readonly string[]): Promise<Map<string, Lookup>> {
+  peek(names: readonly string[]): Promise<NameMap<Lookup>> {
     return this.read(names, [], { timeoutMs: this.settings.timeoutMs, isUntraced: true });
   }
 
@@ -117,7 +118,7 @@ export class Levels {
   }
 
   private async read(names: readonly string[], options: Command, { timeoutMs, isUntraced }: SendOptions) {
-    const lookups = new Map<string, Lookup>();
+    const lookups = new NameMap<Lookup>();
     const commands: Command[] = [];
     for (const name of names) {
       lookups.set(name, { kind: "bypassed" });
@@ -128,6 +129,7 @@ export class Levels {
     const replies = await this.client.send(commands, {
       timeoutMs,
       isUntraced,
+      isHit: () => names.every((name) => lookups.get(name)?.kind === "hit"),
       isReadOnly: options.length === 0,
       onReply: (command, reply, sentAt) => lookups.set(nameOf(command), this.accept(nameOf(command), reply, sentAt)),
       onLateReply: (command, reply) => {
@@ -178,7 +180,7 @@ export class Levels {
   private parseValue(stored: Buffer, { usableMs, livesMs, isStale }: Times, grant?: Grant): Lookup {
     if (isMarker(stored)) return { kind: "miss", grant };
     try {
-      return { kind: "hit", template: decode(stored, this.settings.types), usableMs, livesMs, isStale, grant };
+      return { kind: "hit", template: decode(stored, this.settings.types), stored, usableMs, livesMs, isStale, grant };
     } catch (error) {
       this.warnOfUnreadable(error);
       return { kind: "unreadable", grant };

@@ -10,7 +10,7 @@ const TAGS_COUNT_MAX = 32;
 /** About 3,000 years. Longer times mean "never": the server would refuse some. */
 const DURATION_MS_MAX = 1e14;
 /** A refreshed value lives for this many periods, unless its call sets a shorter time. */
-export const PERIODS_MIN = 2;
+const PERIODS_MIN = 2;
 const NULL = encode(null, new Map());
 
 export interface SetOptions {
@@ -26,21 +26,30 @@ export interface SetOptions {
 export type Stored = Buffer | null;
 
 export class Lifetime {
-  readonly tags: readonly string[];
+  tags: readonly string[];
   private readonly ttlMs: number;
   private readonly softTtlMs: number;
 
   constructor(
     private readonly settings: Settings,
-    { ttlMs = settings.ttlMs, softTtlMs = settings.softTtlMs, tags = [] }: SetOptions,
+    { ttlMs, softTtlMs = settings.softTtlMs, tags = [] }: SetOptions,
     /** The period of a refresh. It replaces the soft deadline, and has no jitter. */
     readonly periodMs?: number,
   ) {
     if (!Array.isArray(tags)) throw new TypeError("tags must be an array of strings");
     if (tags.length > TAGS_COUNT_MAX) throw new RangeError(`a value has at most ${TAGS_COUNT_MAX} tags`);
     this.tags = [...(tags as unknown[])].map(encodeTag);
-    this.ttlMs = checkNumber("ttlMs", ttlMs);
+    this.ttlMs = checkNumber(
+      "ttlMs",
+      ttlMs === undefined ? Math.max(settings.ttlMs, PERIODS_MIN * (periodMs ?? 0)) : ttlMs,
+    );
     this.softTtlMs = checkNumber("softTtlMs", softTtlMs);
+  }
+
+  /** Adds a tag of the library, which counts towards the limit. */
+  addTag(tag: string): void {
+    if (this.tags.length === TAGS_COUNT_MAX) throw new RangeError(`this call has at most ${TAGS_COUNT_MAX - 1} tags`);
+    this.tags = [...this.tags, encodeTag(tag)];
   }
 
   /** Returns the value and the options for `HOARD.SET` and `HOARD.FILL`, or nothing if the time to live is 0. */

@@ -11,6 +11,7 @@ import { NAME_BYTES_MAX } from "./keys.js";
 import type { Levels } from "./levels.js";
 import type { Lifetime } from "./lifetime.js";
 import { messageOf } from "./log.js";
+import { NameMap } from "./name-map.js";
 import { now } from "./runtime.js";
 import { encode } from "./values/format.js";
 
@@ -19,14 +20,14 @@ const CALL_BYTES = 2048;
 
 export class Updates {
   /** The last running write of each name. The promises never reject. */
-  private readonly writes = new Map<string, Promise<unknown>>();
+  private readonly writes = new NameMap<Promise<unknown>>();
   private pendingBytes = 0;
 
   constructor(private readonly levels: Levels) {}
 
   /** Encodes the values at once. Deletes the keys whose values cannot be stored, and throws the first error. */
-  async set(values: Map<string, unknown>, lifetime: Lifetime): Promise<void> {
-    const entries = new Map<string, Command>();
+  async set(values: NameMap<unknown>, lifetime: Lifetime): Promise<void> {
+    const entries = new NameMap<Command>();
     let rejection: TypeError | undefined;
     for (const [name, value] of values) {
       try {
@@ -59,7 +60,7 @@ export class Updates {
     return writes.size > 0 ? Promise.all(writes) : undefined;
   }
 
-  private async writeInOrder(entries: Map<string, Command>): Promise<Reply[]> {
+  private async writeInOrder(entries: NameMap<Command>): Promise<Reply[]> {
     const names = [...entries.keys()];
     if (this.pendingBytes >= this.levels.settings.pendingWriteBytesMax) {
       const error = new NotDone("not sent: too many writes are waiting; await `set`, or raise `pendingWriteBytesMax`");
@@ -78,7 +79,7 @@ export class Updates {
     return replies;
   }
 
-  private async write(entries: Map<string, Command>, deadline: number): Promise<Reply[]> {
+  private async write(entries: NameMap<Command>, deadline: number): Promise<Reply[]> {
     const { client, tracking, invalidations } = this.levels;
     const names = [...entries.keys()];
     const commands = Array.from(entries, ([name, entry]) => ["HOARD.SET", name, ...entry]);

@@ -1,68 +1,172 @@
 // Refreshes and verifications. tests/scenarios has the rules that all languages share.
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
-import { test } from "node:test";
+import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { never, open, run, scriptWith } from "./support/caches.js";
+import { NEAR, never, open, run, scriptWith, startLoad } from "./support/caches.js";
 import * as fc from "./support/properties.js";
-import { until } from "./support/servers.js";
+import { Node, until } from "./support/servers.js";
 import { Money, TYPES, anyValue } from "./support/values.js";
 
 const OFTEN = { everyMs: 5, idleMs: Infinity };
 const VERIFIED = { verify: 1, verifyDelayMs: 1, verifyConcurrency: Infinity, types: TYPES };
 const request = new AsyncLocalStorage();
 
-test("a refresh has neither the context nor the signal of its first call, and ends with close", async () => {
+const node = await new Node(0).ready();
+after(() => node.kill());
+
+test("a refresh has the context of its first call, and ends with close", async () => {
   const cache = open("memory://");
-  const controller = new AbortController();
-  const load = () => request.getStore() ?? "outside";
-  const first = request.run("inside", () => cache.getOrLoadRefreshed(1, OFTEN, load, { signal: controller.signal }));
-  assert.equal(await first, "inside");
-  controller.abort();
-  await until(async () => (await cache.get(1)) === "outside");
+  let version = 0;
+  const rowsOf = cache.cached("rowsOf", () => `${request.getStore()} ${version}`, { refresh: OFTEN });
+  const tenants = ["acme", "globex"];
+  for (const it of tenants) assert.equal(await request.run(it, rowsOf, it), `${it} 0`);
+  version++;
+  for (const it of tenants) await until(async () => (await cache.get(`rowsOf("${it}")`)) === `${it} 1`);
   await cache.close();
   const { loads } = cache.stats();
   await sleep(50);
   assert.equal(cache.stats().loads, loads);
 });
 
-test("a later call stores its value with the period of the first", async () => {
+test("each refresh has new copies of the arguments that form its key, and the others as they are", async () => {
+  for (const hasKey of [false, true]) {
+    const cache = open("memory://");
+    const source = { version: 0 };
+    const seen = new Set();
+    const select = (query, { version } = source) => {
+      const result = `${query.ids.pop()} ${version}`;
+      if (version > 0) seen.add(result);
+      return result;
+    };
+    const cached = cache.cached("select", select, { refresh: OFTEN, key: hasKey ? (it) => it.ids[0] : undefined });
+    const query = { ids: [] };
+    const results = [1, 2].map((id) => ((query.ids[0] = id), cached(query, hasKey ? source : undefined)));
+    assert.deepEqual(await Promise.all(results), ["1 0", "2 0"]);
+    source.version++;
+    await until(() => seen.size >= 2);
+    await cache.close();
+    assert.deepEqual(seen, new Set(["1 1", "2 1"]));
+  }
+});
+
+test("a refresh ends if its key depends on an object that cannot be copied and has changed", async () => {
   const cache = open("memory://");
-  await cache.getOrLoadRefreshed(1, { everyMs: 1e9 }, () => "first");
-  // After the first check.
-  await sleep(20);
-  await cache.delete(1);
-  await cache.getOrLoadRefreshed(1, OFTEN, () => "second");
-  await sleep(20);
-  assert.equal(await cache.getOrLoad(1, () => "too early"), "second");
+  const price = new Money(1);
+  const cached = cache.cached("cents", (it) => it.cents, { refresh: OFTEN, key: (it) => it.cents, ttlMs: 1e9 });
+  await cached(price);
+  price.cents = 2;
+  await until(() => /has changed since the call/.test(cache.warnings.join()));
+  assert.equal(await cached(new Money(1)), 1);
+  await cache.close();
+});
+
+test("refreshes replace a value that another writer has stored for longer, and no caller waits", async () => {
+  for (const url of ["memory://", node.url]) {
+    const cache = open(url, NEAR);
+    let source = 1;
+    const rate = cache.cached("rate", () => source, { refresh: OFTEN, ttlMs: 1e9, tags: ["rates"] });
+    await rate();
+    await cache.twin({ notFoundTtlMs: Infinity }).set("rate()", undefined, { ttlMs: Infinity });
+    await until(async () => (await cache.get("rate()")) === 1);
+    const slow = Promise.withResolvers();
+    source = { then: (resolve) => ((source = 3), resolve(slow.promise)) };
+    await until(async () => {
+      await cache.twin().set("rate()", 2, { ttlMs: Infinity });
+      await sleep(50);
+      return source === 3;
+    });
+    assert.equal(await rate(), 2);
+    slow.resolve(3);
+    await until(async () => (await rate()) === 3);
+    await cache.close();
+  }
+});
+
+test("the loader of getOrLoadRefreshed runs only during its call, and reloads a value from set", async () => {
+  for (const url of ["memory://", node.url]) {
+    const cache = open(url, { ...NEAR, notFoundTtlMs: Infinity });
+    const query = {};
+    let isCalling = false;
+    async function read(id, version) {
+      Object.assign(query, { id, version });
+      isCalling = true;
+      const load = () => sleep(1).then(() => (isCalling ? `${query.id} ${query.version}` : "after its call"));
+      return cache.getOrLoadRefreshed(id, OFTEN, load, { ttlMs: 1e9 }).finally(() => (isCalling = false));
+    }
+    for (const version of [1, 2]) {
+      for (const id of [1, 2]) assert.equal(await read(id, version), `${id} ${version}`);
+      const { loads } = cache.stats();
+      await sleep(50);
+      assert.equal(cache.stats().loads, loads);
+    }
+    for (const value of ["written", undefined]) {
+      await cache.twin().set(1, value, { ttlMs: Infinity });
+      await cache.get(1);
+      await until(async () => (await read(1, 3)) === "1 3");
+    }
+  }
+});
+
+test("a value from set lasts one period after its first read, also if each process reads only once", async () => {
+  const cache = open(node.url);
+  await cache.set(1, "written", { ttlMs: Infinity });
+  const read = () => cache.twin().getOrLoadRefreshed(1, OFTEN, () => "loaded");
+  assert.equal(await read(), "written");
+  await until(async () => (await read()) === "loaded");
 });
 
 test("refreshes are limited, and continue after a loader has hung", async () => {
   const hang = Promise.withResolvers();
   const limited = open("memory://", { refreshesMax: 2 });
   const hasty = open("memory://", { refreshesMax: 1, leaseMs: 20, timeoutMs: 1 });
-  const load = () => request.getStore() ?? hang.promise;
-  const register = (cache, key) => request.run("first", () => cache.getOrLoadRefreshed(key, OFTEN, load));
-  await Promise.all([register(hasty, 1), ...[1, 2, 3].map((key) => register(limited, key))]);
+  const loaded = new Set();
+  const load = (key) => (loaded.has(key) ? hang.promise : loaded.add(key).size);
+  const register = (cache, key) => cache.cached("load", load, { refresh: OFTEN })(key);
+  await Promise.all([register(hasty, 0), ...[1, 2, 3].map((key) => register(limited, key))]);
   await until(() => hasty.stats().loads >= 4 && limited.stats().loads >= 5);
   assert.equal(limited.stats().loads, 5);
   hang.resolve();
   await Promise.all([limited.close(), hasty.close()]);
 });
 
+test("close does not wait for later calls, and does not disturb them", async () => {
+  const cache = open(node.url);
+  const earlier = await startLoad(cache, 1);
+  const closed = cache.close();
+  const later = await startLoad(cache, 2);
+  earlier.resolve("earlier");
+  let isClosed = false;
+  void closed.then(() => (isClosed = true));
+  while (!isClosed) await cache.set(3, "written");
+  later.resolve("later");
+  await later.result;
+  assert.deepEqual([...(await cache.getMany([1, 2])).values(), ...cache.warnings], ["earlier", "later"]);
+});
+
 test("refreshes, verifications and metrics do not keep a script running", async () => {
   const options = { urls: "memory://", name: "a", verify: 1, verifyDelayMs: 1e9, metrics: true };
-  const body = `await cache.getOrLoadRefreshed(1, { everyMs: 1e9 }, () => 1); console.log(await cache.getOrLoad(1, () => 2))`;
+  const body = `let count = 0; const f = cache.cached("f", () => ++count, { refresh: 1e9 }); await f(); console.log(await f())`;
   assert.equal(await run(process.execPath, scriptWith(options, body)), "1");
 });
 
 test("invalid periods and shares are named", async () => {
   const cache = open("memory://");
-  for (const refresh of [5000, {}, { every: 5 }, { everyMs: 0 }, { everyMs: Infinity }, { everyMs: "5" }]) {
+  for (const refresh of [{}, { every: 5 }, { everyMs: 0 }, { everyMs: Infinity }, { everyMs: "5" }]) {
     await assert.rejects(cache.getOrLoadRefreshed(1, refresh, never), /everyMs/);
   }
+  for (const refresh of [0, Infinity, "5s", true])
+    assert.throws(() => cache.cached("f", never, { refresh }), /refresh must/);
+  assert.throws(() => cache.cached("f", never, { refresh: 5, softTtlMs: 1 }), /only one/);
   await assert.rejects(cache.getOrLoadRefreshed(1, OFTEN, never, { softTtlMs: 1 }), /unknown option softTtlMs/);
   for (const verify of [true, 5, NaN]) assert.throws(() => cache.twin({ verify }), /verify must/);
+});
+
+test("the warning of a mismatch names the function", async () => {
+  const cache = open("memory://", VERIFIED);
+  const cached = cache.cached("priceOf", () => crypto.randomUUID());
+  await until(async () => (await cached()) && cache.warnings.length > 0);
+  assert.match(cache.warnings.join(), /result of priceOf differs/);
 });
 
 test("verify reports the values that differ, with one warning, and no others", async () => {

@@ -36,6 +36,46 @@ for (const url of [node.url, `${node.url}/1`, "memory://"]) {
       await fc.assert(property, { numRuns: 10 });
     });
 
+    test("an invalidation of a function removes each order of its arguments, and nothing else", async () => {
+      const cache = open(url, { ...NEAR, types: TYPES });
+      const shapes = [
+        Object.fromEntries,
+        (pairs) => new Map(pairs),
+        (pairs) => new Set(pairs),
+        (pairs) => [1, new Money({ __proto__: null, ...Object.fromEntries(pairs) })],
+        (pairs) => ({ where: new Map([[Object.fromEntries(pairs), 1n]]), at: new Date(0) }),
+      ];
+      let version = 0;
+      for (const [name, options] of Object.entries({ all: {}, selected: { key: (it) => it } })) {
+        const cached = cache.cached(name, (it) => [show(it), version], options);
+        for (const [shapeOf, length] of shapes.flatMap((it) => [2, 3, 4, 5, 200].map((length) => [it, length]))) {
+          const pairs = Array.from({ length }, (_, it) => [`p${it}`, it]);
+          const orders = [pairs, pairs.toReversed(), [...pairs.slice(1), pairs[0]]].map((it) => shapeOf(it));
+          const other = shapeOf(pairs.with(0, ["p0", "other"]));
+          const kept = await cached(other);
+          for (const invalidated of orders) {
+            version++;
+            await cached.invalidate(invalidated);
+            for (const it of [...orders, ...orders]) assert.deepEqual(await cached(it), [show(it), version]);
+          }
+          assert.deepEqual(await cached(other), kept);
+          version++;
+        }
+      }
+    });
+
+    test("keys of any length stay apart in batches, loads and invalidations", async () => {
+      const cache = open(url, NEAR);
+      const keys = [1, 16_346, 16_347, 17_000].flatMap((length) => ["a", "b"].map((it) => it.padStart(length, "-")));
+      const load = (missing) => new Map(missing.map((it) => [it, keys.indexOf(it)]));
+      const batches = await Promise.all([load, never].map((loader) => cache.getOrLoadMany(keys, loader)));
+      assert.deepEqual(batches, [load(keys), load(keys)]);
+      for (const [index, key] of keys.entries()) {
+        assert.deepEqual(await cache.getMany(keys), load(keys.slice(index)));
+        assert.equal(await cache.delete(key), true);
+      }
+    });
+
     test("falsy results are cached, and counted", async () => {
       const cache = open(url);
       for (const [key, value] of [0, "", false, null, undefined].entries()) {
@@ -223,33 +263,6 @@ test("writes that are not awaited queue up to a limit", async () => {
   for (const keyOf of [() => 0, (index) => index]) {
     const results = await Promise.allSettled([0, 1, 2, 3, 4].map((it) => cache.set(keyOf(it), randomBytes(10_000))));
     assert.equal(results.map((it) => it.reason?.name ?? "stored").join(), "stored,stored,stored,NotDone,NotDone");
-  }
-});
-
-test("a second function with the same name causes a warning, even if only its closure differs", () => {
-  const cache = open("memory://");
-  const [user, order] = ["user", "order"].map((table) => (id) => `${table} ${id}`);
-  for (const name of ["byId", "byId", "other"]) cache.cached(name, user);
-  assert.deepEqual(cache.warnings, []);
-  cache.cached("byId", order);
-  assert.match(cache.warnings.join(), /two functions are named byId/);
-});
-
-test("surplus arguments cause a warning, but optional ones do not", async () => {
-  async function warns(call, ...definition) {
-    const cache = open("memory://");
-    await Promise.all(call(cache.cached("f", ...definition)));
-    return /surplus/.test(cache.warnings.join());
-  }
-  function count() {
-    return arguments.length;
-  }
-  const variadic = [(id, page = 1) => page, (...ids) => ids, count, count.bind(null)];
-  for (const original of [(id) => id, ...variadic]) {
-    assert.equal(await warns((f) => [17].map(f), original), true);
-    assert.equal(await warns((f) => Array.from([17], f), original), !variadic.includes(original));
-    assert.equal(await warns((f) => [f(17, undefined)], original), false);
-    assert.equal(await warns((f) => [17].map(f), original, { key: (id) => id }), false);
   }
 });
 

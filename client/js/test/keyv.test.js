@@ -25,17 +25,15 @@ for (const [name, Keyv] of Object.entries({ Keyv5, Keyv6 })) {
       assert.deepEqual(await Promise.all(all.map((it) => it.get("key"))), [1, undefined, 1]);
     });
 
-    test("a store warns once if two Keyv objects give it different namespaces", async () => {
-      const warnings = [];
-      const store = storeOf(name, { onWarning: (it) => warnings.push(it) });
-      const first = new Keyv({ store });
+    test("a second Keyv cannot give a store another namespace", async () => {
+      const store = storeOf(name).on("error", never);
+      const first = new Keyv({ store, namespace: "first" });
       first.namespace = "a";
-      await new Keyv({ store, namespace: "a" }).get("key");
-      assert.deepEqual(warnings, []);
-      await new Keyv({ store, namespace: "b" }).get("key");
-      await first.clear();
-      assert.equal(warnings.length, 1);
-      assert.match(warnings[0], /its own store/);
+      await new Keyv({ store, namespace: "a" }).set("shared", 1);
+      assert.throws(() => new Keyv({ store, namespace: "b" }), /its own store/);
+      assert.equal(await first.get("shared"), 1);
+      const unnamed = new Keyv({ store: storeOf(name) });
+      assert.throws(() => new Keyv({ store: unnamed.store, namespace: "b" }), /its own store/);
     });
 
     test("the cluster gets the time to live in hours that Keyv was given", async () => {
@@ -80,7 +78,7 @@ test("a value that could not be replaced is removed after the outage", async () 
   await until(async () => !(await direct.has("key")));
 });
 
-test("a time to live may be numeric text, and any other causes a warning", async () => {
+test("a time to live may be numeric text, and any other fails the write", async () => {
   const warnings = [];
   const keyv = new Keyv5({ store: storeOf("text", { onWarning: (it) => warnings.push(it) }) });
   async function secondsOf(ttl) {
@@ -90,7 +88,8 @@ test("a time to live may be numeric text, and any other causes a warning", async
   for (const ttl of ["3600000", " 3.6e6\n", 3_600_000n]) assert.equal(Math.round((await secondsOf(ttl)) / 3600), 1);
   assert.deepEqual([await secondsOf("0"), await secondsOf(null), warnings], [-1, -1, []]);
   for (const ttl of ["1h", "", { ttl: 5 }, NaN]) {
-    await secondsOf(ttl);
+    await keyv.set("key", "old");
+    assert.deepEqual([await keyv.set("key", "new", ttl), await keyv.get("key")], [false, undefined]);
     assert.match(warnings.pop(), /not a number of milliseconds/);
   }
 });

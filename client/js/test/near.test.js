@@ -5,7 +5,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { NearCache } from "../dist/esm/near/near-cache.js";
 import { Tracking } from "../dist/esm/near/tracking.js";
 import { decode, encode } from "../dist/esm/values/format.js";
-import { NEAR, nearHit, open, scriptWith } from "./support/caches.js";
+import { NEAR, nearHit, never, open, scriptWith } from "./support/caches.js";
 import { Node, Relay, until } from "./support/servers.js";
 
 const AFTER_BOUND_MS = 210;
@@ -77,6 +77,29 @@ test("hits are reported to the cluster", async () => {
   const { cache } = await openWarm(node.url);
   await node.ask("CONFIG", "RESETSTAT");
   await until(async () => (await nearHit(cache, "ü")) && /cmdstat_touch/.test(await node.ask("INFO", "commandstats")));
+});
+
+test("a push visits only the near caches with the prefix of its key", () => {
+  const tracking = new Tracking(never);
+  const removed = [];
+  const subscribers = ["a:", "a:", "ab:", "b:"].map((prefix) => ({ prefix, remove: () => removed.push(prefix) }));
+  for (const it of subscribers) tracking.subscribe(it);
+  tracking.onPush(["invalidate", ["a:b:1", "c:1", "a"]]);
+  assert.deepEqual(removed, [subscribers[0].prefix, subscribers[1].prefix]);
+});
+
+test("no name that V8 would hash by its length becomes the key of a Map or Set", async (t) => {
+  const cache = open(node.url, { ...NEAR, verify: 1, spans: true });
+  const key = "k".repeat(17_000);
+  const spies = [t.mock.method(Map.prototype, "set"), t.mock.method(Set.prototype, "add")];
+  await Promise.all([1, 2].map(() => cache.getOrLoad(key, () => 1)));
+  await cache.set(key, 2);
+  await nearHit(cache, key);
+  await cache.getOrLoad(key, () => 2);
+  await cache.delete(key);
+  await cache.close();
+  const keys = spies.flatMap((it) => it.mock.calls.map((call) => call.arguments[0]));
+  assert.equal(keys.filter((it) => typeof it === "string" && it.length > 16_383).length, 0);
 });
 
 test("a new leader proves nothing about earlier reads", async () => {

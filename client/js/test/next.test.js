@@ -292,6 +292,27 @@ test("a built page ends with an invalidation or a render after its build", async
   assert.equal(await build.show("before the build"), "built");
 });
 
+test("by default, a built page is served while a journal from before its build shows no invalidation", async () => {
+  const build = buildWith();
+  stampBuild(build.serverDistDir);
+  await node.ask("FLUSHDB");
+  await node.ask("ZADD", "next:journal", 1, randomUUID());
+  await other.journal.invalidate(["withdrawn"], 0);
+  await build.render("evicted", "new");
+  await node.ask("DEL", ...(await node.ask("KEYS", "next:page:*")));
+  const showAll = () => Promise.all(["kept", "withdrawn", "evicted"].map(build.show));
+  assert.deepEqual(await showAll(), ["built", undefined, undefined]);
+  await node.ask("FLUSHDB");
+  assert.deepEqual(await showAll(), [undefined, undefined, undefined]);
+});
+
+test("a site with a cluster needs a name", async () => {
+  const program = `require("scatterhoard/next/use-cache").get("key").then(() => console.log("ran"))`;
+  const runWith = (env) => run(process.execPath, ["-e", program], { env: { SCATTERHOARD_NAME: undefined, ...env } });
+  await assert.rejects(runWith(), /TypeError: SCATTERHOARD_NAME is not set/);
+  assert.equal(await runWith({ SCATTERHOARD_URL: undefined }), "ran");
+});
+
 test("a build that is older than the records of a trimmed journal has no position", () => {
   const { journal } = instanceOf();
   const records = Array.from({ length: 99_000 }, (_, it) => ({ tag: `${it}`, expireSeconds: 0, score: 11 + it }));

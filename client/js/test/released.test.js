@@ -9,7 +9,11 @@ import { Node, PATIENCE_MS, until } from "./support/servers.js";
 import { show } from "./support/values.js";
 
 const node = await new Node(0, "--partitions", "1").ready();
-Object.assign(process.env, { SCATTERHOARD_URL: node.url, SCATTERHOARD_TIMEOUT_MS: PATIENCE_MS });
+Object.assign(process.env, {
+  SCATTERHOARD_URL: node.url,
+  SCATTERHOARD_NAME: "next",
+  SCATTERHOARD_TIMEOUT_MS: PATIENCE_MS,
+});
 
 const releases = { "0.1.4": new Release("0.1.4"), "0.1.5": new Release("0.1.5") };
 const programs = {};

@@ -98,7 +98,7 @@ test("a load is a child of its caller and the parent of its query, and a near hi
   assert.deepEqual(
     spans.map((it) => [it.name, it.kind, it.attributes]),
     [
-      ["scatterhoard.request", SpanKind.CLIENT, request("HOARD.GET")],
+      ["scatterhoard.request", SpanKind.CLIENT, { ...request("HOARD.GET"), "cache.hit": false }],
       ["scatterhoard.load", SpanKind.INTERNAL, common],
       ["scatterhoard.request", SpanKind.CLIENT, request("HOARD.FILL")],
     ],
@@ -108,6 +108,31 @@ test("a load is a child of its caller and the parent of its query, and a near hi
   await nearHit(cache, 1);
   assert.equal(spansOf(cache).length, spans.length + cache.stats().clusterHits);
   assert.deepEqual(await scrape(cache.name), {});
+});
+
+test("the span of a read says whether all its keys were hits", async () => {
+  const cache = open(node.url, { spans: true });
+  await cache.setMany(new Map().set(1, "Ada").set(2, undefined));
+  for (const keys of [[1], [2], [3], [1, 2], [1, 3]]) await cache.getMany(keys);
+  const hits = spansOf(cache).map((it) => it.attributes["cache.hit"]);
+  assert.deepEqual(hits, [undefined, true, true, false, true, false]);
+});
+
+test("each refresh is one trace of its own, with and without the option spans", async () => {
+  const tracer = trace.getTracer("test");
+  for (const spans of [false, true]) {
+    const cache = open(node.url, { spans });
+    const traces = [];
+    const query = () => traces.push(tracer.startSpan("query").spanContext().traceId);
+    const cached = cache.cached("query", query, { refresh: { everyMs: 5, idleMs: Infinity } });
+    const caller = tracer.startSpan("caller");
+    await context.with(trace.setSpan(context.active(), caller), cached);
+    await until(() => traces.length >= 3);
+    await cache.close();
+    assert.equal(traces[0], caller.spanContext().traceId);
+    assert.equal(new Set(traces).size, traces.length);
+    assert.deepEqual(new Set(spansOf(cache).map((it) => it.spanContext().traceId)), new Set(spans ? traces : []));
+  }
 });
 
 test("a span has the type of an error but not its message, and a key on request", async () => {

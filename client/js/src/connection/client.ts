@@ -1,6 +1,7 @@
 /** Sends the commands of one cache, with retries and a circuit breaker. Errors are returned in place of replies. */
 import { CacheError, InDoubt, NotDone, Refused, Unavailable, WrongServer } from "../errors.js";
 import type { Log } from "../log.js";
+import { NameSet } from "../name-map.js";
 import { now, sleep } from "../runtime.js";
 import type { Telemetry } from "../telemetry/telemetry.js";
 import type { Request } from "./connection.js";
@@ -25,6 +26,8 @@ export interface SendOptions extends Pick<Request, "onReply" | "onLateReply"> {
   ignoresBreaker?: boolean;
   /** No span, because the request is a repetition or belongs to no call. */
   isUntraced?: boolean;
+  /** For the span of a read. It runs after the replies. */
+  isHit?: () => boolean;
 }
 
 export function* retryPauses(): Generator<number> {
@@ -50,8 +53,9 @@ export class Client {
   send(commands: readonly Command[], options: SendOptions): Promise<Reply[]> {
     const [first] = commands;
     if (!first || !this.telemetry || options.isUntraced) return this.sendUntraced(commands, options);
-    const names = first[0] === "HOARD.INVALIDATE" ? [] : [...new Set(commands.map((command) => command[1] as string))];
-    return this.telemetry.request(first[0] as string, names, () => this.sendUntraced(commands, options));
+    const names =
+      first[0] === "HOARD.INVALIDATE" ? [] : [...new NameSet(commands.map((command) => command[1] as string))];
+    return this.telemetry.request(first[0] as string, names, () => this.sendUntraced(commands, options), options.isHit);
   }
 
   private async sendUntraced(commands: readonly Command[], options: SendOptions): Promise<Reply[]> {

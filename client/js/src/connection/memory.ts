@@ -4,6 +4,7 @@
  * Values expire by `Date.now`, so fake timers can advance them. Leases use real time, like the callers that wait.
  */
 import { Refused } from "../errors.js";
+import { NameMap } from "../name-map.js";
 import { now, shared } from "../runtime.js";
 import type { Request } from "./connection.js";
 import type { Transport } from "./link.js";
@@ -24,8 +25,8 @@ interface Lease {
 }
 
 export class MemoryStore implements Transport {
-  private readonly entries = new Map<string, Entry>();
-  private readonly leases = new Map<string, Lease>();
+  private readonly entries = new NameMap<Entry>();
+  private readonly leases = new NameMap<Lease>();
   private lastToken = 0;
 
   static of(database: string): MemoryStore {

@@ -10,6 +10,7 @@
 import { CacheError, WrongServer } from "../errors.js";
 import { type Grant, type Levels, type Lookup, MISS } from "../levels.js";
 import type { Stored } from "../lifetime.js";
+import { NameMap, NameSet } from "../name-map.js";
 import type { RunningWork } from "../running-work.js";
 import { now, sleep } from "../runtime.js";
 import { decode } from "../values/format.js";
@@ -17,6 +18,7 @@ import type { Template } from "../values/template.js";
 import { Waiter } from "./deadlock.js";
 import { Flight, type Flights, type Outcome } from "./flights.js";
 import { Leases } from "./leases.js";
+import { acquireDue } from "./periods.js";
 import type { LoadRequest, Source } from "./source.js";
 import type { Verifier } from "./verifier.js";
 
@@ -33,22 +35,23 @@ export interface CallContext {
   levels: Levels;
   flights: Flights;
   source: Source;
+  /** The loads that no caller waits for. */
   running: RunningWork;
   verifier: Verifier | undefined;
 }
 
 export class Call {
-  private readonly values = new Map<string, unknown>();
-  private freshHits?: Map<string, Template>;
+  private readonly values = new NameMap<unknown>();
+  private freshHits?: NameMap<Template>;
   /** The flights that this call must end. */
-  private readonly owned = new Map<string, Flight>();
+  private readonly owned = new NameMap<Flight>();
   private readonly startedAt = now();
   private readonly arrivedAt: number;
   private readonly givesUpAt: number;
   private readonly waiter: Waiter;
   private readonly isNested: boolean;
   /** The time that each lease of another caller had left at the last lookup. */
-  private readonly leasesLeftMs = new Map<string, number>();
+  private readonly leasesLeftMs = new NameMap<number>();
   private fruitlessWaitsCount = 0;
 
   /** The names must differ. */
@@ -65,21 +68,20 @@ export class Call {
   }
 
   /** Returns a value or `undefined` for each name. */
-  run(): Promise<Map<string, unknown>> {
+  run(): Promise<NameMap<unknown>> {
     return this.isNested ? this.waiter.blockOuter(() => this.collect()) : this.collect();
   }
 
-  private async collect(): Promise<Map<string, unknown>> {
+  private async collect(): Promise<NameMap<unknown>> {
     const { names } = this;
     if (this.isNested) await this.loadAlone(names.filter((name) => this.context.source.isRecursive(name)));
     while (this.values.size < names.length) {
       const followed = this.join(this.missingNames());
       await this.completeFlights();
       if (followed.size === 0) continue;
-      if (!this.isNested || (await this.waiter.waitFor(followed))) await this.follow(followed, new Set(names));
+      if (!this.isNested || (await this.waiter.waitFor(followed))) await this.follow(followed, new NameSet(names));
     }
-    if (this.freshHits && !this.request.signal?.aborted)
-      this.context.verifier?.sample(this.freshHits, this.request.loader);
+    if (this.freshHits && !this.request.signal?.aborted) this.context.verifier?.sample(this.freshHits, this.request);
     return this.values;
   }
 
@@ -97,13 +99,13 @@ export class Call {
   }
 
   /** Starts flights for the names that have none to wait for. Returns the outcomes of the others. */
-  private join(names: string[]): Map<string, Promise<Outcome>> {
+  private join(names: string[]): NameMap<Promise<Outcome>> {
     this.request.signal?.throwIfAborted();
     const { flights, levels } = this.context;
     const time = now();
     // It grows with each takeover. Otherwise the result of a loader that is always slow would reach no follower.
     const deadline = time + Math.max(levels.settings.leaseMs, 2 * (time - this.startedAt));
-    const followed = new Map<string, Promise<Outcome>>();
+    const followed = new NameMap<Promise<Outcome>>();
     for (const name of names) {
       const key = this.flightNameOf(name);
       const flight = flights.find(key);
@@ -118,7 +120,7 @@ export class Call {
     return followed;
   }
 
-  private async follow(followed: Map<string, Promise<Outcome>>, asked: Set<string>): Promise<void> {
+  private async follow(followed: NameMap<Promise<Outcome>>, asked: NameSet): Promise<void> {
     const alone = [];
     const foreignFailures = new Set<Outcome>();
     for (const [name, promise] of followed) {
@@ -146,7 +148,7 @@ export class Call {
     const value = this.arrivedAt < readAt ? levels.copy(template) : MISS;
     if (value === MISS) return false;
     this.values.set(name, value);
-    if (verifier && kind === "hit" && !isStale) (this.freshHits ??= new Map()).set(name, template);
+    if (verifier && kind === "hit" && !isStale) (this.freshHits ??= new NameMap()).set(name, template);
     if (kind === "hit") levels.counters.clusterHits++;
     else levels.counters.misses++;
     return true;
@@ -160,7 +162,7 @@ export class Call {
         this.request.signal?.throwIfAborted();
         const readAt = flights.tick();
         const leaseEndsAt = now() + levels.settings.leaseMs;
-        const lookups = await levels.acquire([...this.owned.keys()], { isUntraced: pauseMs > 0 });
+        const lookups = await this.acquire({ isUntraced: pauseMs > 0 });
         this.takeHits(lookups, readAt);
         if (lookups.size === 0) break;
         for (const name of this.owned.keys()) this.waiter.own(name);
@@ -176,8 +178,16 @@ export class Call {
     }
   }
 
+  private acquire({ isUntraced }: { isUntraced: boolean }): Promise<NameMap<Lookup>> {
+    const { levels } = this.context;
+    const { dueInMs, lifetime } = this.request;
+    const names = [...this.owned.keys()];
+    if (dueInMs === undefined) return levels.acquire(names, { isUntraced });
+    return acquireDue(levels, names[0]!, { lifetime, dueInMs, isUntraced });
+  }
+
   /** Ends the flights of the hits. Leaves the lookups that need more work. */
-  private takeHits(lookups: Map<string, Lookup>, readAt: number): void {
+  private takeHits(lookups: NameMap<Lookup>, readAt: number): void {
     for (const [name, lookup] of lookups) {
       if (lookup.kind !== "hit") continue;
       const outcome = { kind: lookup.kind, template: lookup.template, readAt, isStale: lookup.isStale };
@@ -191,7 +201,7 @@ export class Call {
   }
 
   /** A lease with more time than before is a new one. So the earlier load has stored nothing. */
-  private countHandovers(lookups: Map<string, Lookup>): void {
+  private countHandovers(lookups: NameMap<Lookup>): void {
     let hasChanged = false;
     for (const [name, lookup] of lookups) {
       if (lookup.kind !== "leased") continue;
@@ -207,13 +217,13 @@ export class Call {
     this.waiter.disown(name);
   }
 
-  private async loadAndReload(lookups: Map<string, Lookup>, leaseEndsAt: number): Promise<void> {
+  private async loadAndReload(lookups: NameMap<Lookup>, leaseEndsAt: number): Promise<void> {
     const { levels } = this.context;
     const { missing, stale, unleased, unreadable, busy } = plan(lookups, { hasGivenUp: now() >= this.givesUpAt });
     const unawaited = busy.filter(
       (name) => !this.isPatient(name) || this.waiter.diverted.has(name) || levels.unstorable.reasonOf(name),
     );
-    const leasesOf = (grants: Map<string, Grant>) => new Leases(levels, this.request.lifetime, grants, leaseEndsAt);
+    const leasesOf = (grants: NameMap<Grant>) => new Leases(levels, this.request.lifetime, grants, leaseEndsAt);
     // The cluster grants no lease while it has a value.
     const deletions = await levels.attempt(unreadable.map((name) => ["DEL", name]));
     const degraded = unleased.concat(unreadable.filter((_, index) => deletions[index] instanceof CacheError));
@@ -280,7 +290,7 @@ export class Call {
   /** Replaces values after their soft deadline. Their flights have ended with the old values, so no follower waits. */
   private async reload(leases: Leases): Promise<void> {
     const { levels, source, running } = this.context;
-    if (!levels.settings.backgroundReload && this.request.lifetime.periodMs === undefined) {
+    if (!levels.settings.backgroundReload && !this.request.reloadsInBackground) {
       for (const [name, value] of await source.reload(this.request, leases, this.waiter)) this.values.set(name, value);
     } else {
       running.add(source.reloadInBackground(this.request, leases));
@@ -305,9 +315,9 @@ function mayBeAbort(error: unknown): boolean {
 }
 
 /** Sorts names by their next step. Another caller is loading the busy ones. */
-function plan(lookups: Map<string, Lookup>, { hasGivenUp }: { hasGivenUp: boolean }) {
-  const missing = new Map<string, Grant>();
-  const stale = new Map<string, Grant>();
+function plan(lookups: NameMap<Lookup>, { hasGivenUp }: { hasGivenUp: boolean }) {
+  const missing = new NameMap<Grant>();
+  const stale = new NameMap<Grant>();
   const unleased = [];
   const unreadable = [];
   const busy = [];

@@ -8,8 +8,9 @@
  * Python sees on a stack that a loader waits for a pool. Here, the evidence is the *path* of a call: the code of its own
  * and its outer loaders. A call on another path than the running load may hold a connection that this load lacks.
  */
+import { NameMap, NameSet } from "../name-map.js";
 import { now, shared, within } from "../runtime.js";
-import { type Origin, type OuterLoad, WRAPPED, outerLoads, sharesDatabase } from "./nesting.js";
+import { type Origin, type OuterLoad, outerLoads, sharesDatabase } from "./nesting.js";
 
 const CHECK_MS = 500;
 /** The time for which the loader of a batch waits for other processes. */
@@ -18,15 +19,15 @@ const REMOTE_WAIT_MS_MAX = 2000;
 const OTHER_PATH_WAIT_MS_MAX = 990;
 
 /** The owners of the flights that have missed, in all caches. A detached flight stays here: it still has followers. */
-const ownersByName = shared("owners", () => new Map<string, Set<Waiter>>());
+const ownersByName = shared("owners", () => new NameMap<Set<Waiter>>());
 
 /** A call, as a node of the wait-for graph. */
 export class Waiter {
   readonly outer = outerLoads();
   /** The names for which the call must not wait for a lease. */
-  readonly impatient = new Set<string>();
+  readonly impatient = new NameSet();
   /** The same, but the call shares a second load with the others on its path. */
-  readonly diverted = new Set<string>();
+  readonly diverted = new NameSet();
   /** Its running loader, which delays all its flights. */
   load?: OuterLoad;
   needsPermit = false;
@@ -43,7 +44,7 @@ export class Waiter {
   /** It has the source of the functions, because each call may have new closures. */
   get path(): string {
     return (this.pathText ??= [...this.outer.map((load) => load.origin), this.origin]
-      .map((it) => it && Function.prototype.toString.call(it[WRAPPED] ?? it))
+      .map((it) => it && Function.prototype.toString.call(it))
       .join());
   }
 
@@ -70,7 +71,7 @@ export class Waiter {
   }
 
   /** Waits for the flights of other calls. Returns false at a deadlock. */
-  async waitFor(outcomes: Map<string, Promise<unknown>>): Promise<boolean> {
+  async waitFor(outcomes: NameMap<Promise<unknown>>): Promise<boolean> {
     const all = Promise.all(outcomes.values());
     while (!this.findDeadlocks(outcomes.keys())) if (await within(all, now() + CHECK_MS)) return true;
     return false;

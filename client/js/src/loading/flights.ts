@@ -2,6 +2,7 @@
  * Single flight within a process. The first caller of a key owns its *flight*: it looks the key up, and then loads, or
  * waits for the process that does. Later callers follow that flight.
  */
+import { NameMap } from "../name-map.js";
 import { now, within } from "../runtime.js";
 import type { Template } from "../values/template.js";
 
@@ -43,7 +44,7 @@ export class Flight {
 }
 
 export class Flights {
-  private readonly flights = new Map<string, Flight>();
+  private readonly flights = new NameMap<Flight>();
   private ticks = 0;
 
   /** Orders events exactly, unlike a clock. */

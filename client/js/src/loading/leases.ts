@@ -11,6 +11,7 @@ import type { Command, Reply } from "../connection/resp.js";
 import { Refused, Unavailable } from "../errors.js";
 import type { Grant, Levels } from "../levels.js";
 import type { Lifetime, Stored } from "../lifetime.js";
+import { type NameMap, NameSet } from "../name-map.js";
 import { now, startTimer } from "../runtime.js";
 import { createMarker, hasStamp, isMarker } from "../values/format.js";
 
@@ -35,7 +36,7 @@ export class Leases {
   constructor(
     private readonly levels: Levels,
     private readonly lifetime: Lifetime,
-    grants: Map<string, Grant>,
+    grants: NameMap<Grant>,
     private readonly endsAt: number,
   ) {
     this.leases = Array.from(grants, ([name, { token, current }]) => {
@@ -55,9 +56,9 @@ export class Leases {
   }
 
   /** Stores the results, and ends all leases. Returns the names of the results that were accepted. */
-  async fill(results: Map<string, Stored>): Promise<Set<string>> {
+  async fill(results: NameMap<Stored>): Promise<NameSet> {
     await this.stopMarking();
-    const filled = new Set<string>();
+    const filled = new NameSet();
     const fill = async (lease: Lease) => {
       const reply = await this.fillOne(lease, results.get(lease.name));
       if (reply === 1) filled.add(lease.name);

@@ -1,18 +1,17 @@
 /** Detects calls inside a loader. The load that such a call would wait for may itself be waiting for that loader. */
 import { AsyncLocalStorage } from "node:async_hooks";
+import type { NameSet } from "../name-map.js";
 import { shared } from "../runtime.js";
 import type { Waiter } from "./deadlock.js";
 
-export const WRAPPED = Symbol("wrapped");
-
-/** A loader as the cache has received it. That of a cached function names the function. */
-export type Origin = ((...args: never[]) => unknown) & { [WRAPPED]?: object };
+/** A loader or a cached function, as the cache has received it. */
+export type Origin = (...args: never[]) => unknown;
 
 export interface OuterLoad {
   origin: Origin | undefined;
   /** See `databaseOf`. */
   databases: readonly string[];
-  names: ReadonlySet<string>;
+  names: NameSet;
   /** Nested loads share its permit. Otherwise they could wait for each other. */
   isDegraded: boolean;
   /** The call whose flights wait for the loader. */
@@ -31,6 +30,11 @@ const { storage, running } = shared("nesting", () => ({
 /** Returns the loads that have led to the current code. Work that a loader has started may outlive it. */
 export function outerLoads(): OuterLoad[] {
   return storage.getStore()?.filter((load) => running.has(load)) ?? [];
+}
+
+/** Runs work that no loader waits for, although one may have started it. */
+export function outsideLoads<T>(work: () => T): T {
+  return outerLoads().length > 0 ? storage.run([], work) : work();
 }
 
 export function sharesDatabase(first: readonly string[], second: readonly string[]): boolean {

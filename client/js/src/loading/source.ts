@@ -4,6 +4,7 @@ import { Overloaded } from "../errors.js";
 import { type Levels, STALE_MS } from "../levels.js";
 import type { Lifetime, Stored } from "../lifetime.js";
 import { messageOf } from "../log.js";
+import { NameMap, NameSet } from "../name-map.js";
 import { abortable, now, startTimer } from "../runtime.js";
 import { recordLoad } from "../stats.js";
 import { encode } from "../values/format.js";
@@ -19,10 +20,20 @@ const BACKGROUND_RELOADS_MAX = 16;
 
 export interface LoadRequest {
   /** A name that the result lacks has no value. Unlike `undefined`, that is not cached. */
-  loader: (names: string[], signal: AbortSignal) => Promise<Map<string, unknown>>;
+  loader: (names: string[], signal: AbortSignal) => Promise<NameMap<unknown>>;
   origin: Origin;
   lifetime: Lifetime;
   signal: AbortSignal | undefined;
+  /** For warnings. */
+  functionName?: string;
+  /** The loader may outlive its call, even without the setting `backgroundReload`. */
+  reloadsInBackground?: boolean;
+  /** For a single name with a period: see `acquireDue`. */
+  dueInMs?: number;
+}
+
+export function loaderOf(name: string, loader: (context: { signal: AbortSignal }) => unknown): LoadRequest["loader"] {
+  return async (_, signal) => new NameMap([[name, await loader({ signal })]]);
 }
 
 interface LoadMode {
@@ -74,7 +85,7 @@ export class Source {
       signal && isStored ? startTimer(settings.hungMs, () => void abortable(loading, signal).catch(abort)) : undefined;
     try {
       const values = await loading;
-      return new Map(names.filter((name) => values.has(name)).map((name) => [name, values.get(name)]));
+      return new NameMap(names.filter((name) => values.has(name)).map((name) => [name, values.get(name)]));
     } catch (error) {
       counters.loadFailures++;
       throw error;
@@ -87,23 +98,23 @@ export class Source {
   /** Runs a loader without counting it. */
   run<T>(names: string[], { isDegraded = false, caller, origin }: LoadMode, loader: () => Promise<T>): Promise<T> {
     const { databases } = this;
-    const load = { origin, databases, names: new Set(names), isDegraded, caller, calls: new Set<Waiter>() };
+    const load = { origin, databases, names: new NameSet(names), isDegraded, caller, calls: new Set<Waiter>() };
     return runAsLoad(load, () => this.levels.telemetry?.load(names, loader) ?? loader());
   }
 
   /** Stores and returns new values. Returns none if the loader fails. */
-  async reload(request: LoadRequest, leases: Leases, caller?: Waiter): Promise<Map<string, unknown>> {
+  async reload(request: LoadRequest, leases: Leases, caller?: Waiter): Promise<NameMap<unknown>> {
     try {
       const values = await this.load(request, leases.names, { isStored: true, caller });
       await leases.fill(this.encode(leases.names, values));
-      return new Map(leases.names.map((name) => [name, values.get(name)]));
+      return new NameMap(leases.names.map((name) => [name, values.get(name)]));
     } catch (error) {
       const isAborted = request.signal?.aborted;
       const effect = leases.haveOldValues ? "the old value is served" : "the key stays missing";
       if (!isAborted) this.levels.log.warnOnce(`a reload failed, so ${effect}: ${messageOf(error)}`);
       // Meanwhile the leases keep all processes from calling a failing source again.
       startTimer(isAborted || !leases.haveOldValues ? 0 : STALE_MS, () => void leases.release());
-      return new Map();
+      return new NameMap();
     }
   }
 
@@ -124,9 +135,9 @@ export class Source {
   }
 
   /** Leaves out the names whose values cannot be cached, and remembers them. */
-  encode(names: string[], values: Map<string, unknown>): Map<string, Stored> {
+  encode(names: string[], values: NameMap<unknown>): NameMap<Stored> {
     const { types, compression } = this.levels.settings;
-    const encoded = new Map<string, Stored>();
+    const encoded = new NameMap<Stored>();
     for (const [name, value] of values) {
       try {
         encoded.set(name, value === undefined ? null : encode(value, types, compression));

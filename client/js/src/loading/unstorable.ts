@@ -1,4 +1,5 @@
 /** The names whose last loaded value could not be stored. Waiting for their loads would only put callers in a queue. */
+import { NameMap } from "../name-map.js";
 import { now } from "../runtime.js";
 
 const KEPT_MS = 60_000;
@@ -9,7 +10,7 @@ const NAMES_COUNT_MAX = 1024;
 type Reason = "uncacheable" | "rejected";
 
 export class Unstorable {
-  private readonly entries = new Map<string, { reason: Reason; endsAt: number }>();
+  private readonly entries = new NameMap<{ reason: Reason; endsAt: number }>();
 
   reasonOf(name: string): Reason | undefined {
     const entry = this.entries.get(name);

@@ -7,6 +7,7 @@
 import { hash } from "node:crypto";
 import type { Levels } from "../levels.js";
 import { typeOf } from "../log.js";
+import { NameMap } from "../name-map.js";
 import type { RunningWork } from "../running-work.js";
 import { detached, now, sleep, startTimer } from "../runtime.js";
 import { canonicalText } from "../values/canonical.js";
@@ -28,11 +29,11 @@ interface Entry {
   expiresAtMax: number;
 }
 
-type Loader = LoadRequest["loader"];
+type Request = Pick<LoadRequest, "loader" | "functionName">;
 
 export class Verifier {
   private readonly permits: Semaphore;
-  private readonly suspects = new Map<string, Entry>();
+  private readonly suspects = new NameMap<Entry>();
   /** Messages often quote a key, and each would be a new warning. */
   private readonly warn = (error: unknown) => this.levels.log.warnOnce(`a verification failed: ${typeOf(error)}`);
 
@@ -45,10 +46,10 @@ export class Verifier {
   }
 
   /** Verifies the fresh hits of a call, or none of them. The loader starts at once, before its inputs can change. */
-  sample(hits: Map<string, Template>, loader: Loader): void {
+  sample(hits: NameMap<Template>, request: Request): void {
     // Next.js aborts a prerender that uses random numbers.
     if (hits.size === 0 || detached(Math.random) >= this.levels.settings.verify) return;
-    this.start(() => this.verify(hits, loader));
+    this.start(() => this.verify(hits, request));
   }
 
   /** Drops the differences that wait for their delay. */
@@ -62,11 +63,11 @@ export class Verifier {
     if (release) this.running.add(work().catch(this.warn).finally(release));
   }
 
-  private async verify(hits: Map<string, Template>, loader: Loader): Promise<void> {
+  private async verify(hits: NameMap<Template>, request: Request): Promise<void> {
     const names = [...hits.keys()];
-    const [entries, loaded] = await Promise.all([this.peek(names), this.load(names, loader)]);
+    const [entries, loaded] = await Promise.all([this.peek(names), this.load(names, request)]);
     this.levels.counters.verifications += loaded.size;
-    const found = new Map<string, Entry>();
+    const found = new NameMap<Entry>();
     for (const [name, digest] of loaded) {
       const entry = entries.get(name);
       // Another entry than the hit may be newer than the load.
@@ -75,34 +76,33 @@ export class Verifier {
       this.suspects.set(name, entry);
       found.set(name, entry);
     }
-    if (found.size > 0) this.confirm(found, loader).catch(this.warn);
+    if (found.size > 0) this.confirm(found, request).catch(this.warn);
   }
 
-  private async confirm(found: Map<string, Entry>, loader: Loader): Promise<void> {
+  private async confirm(found: NameMap<Entry>, request: Request): Promise<void> {
     await sleep(this.levels.settings.verifyDelayMs);
     const names = [...found.keys()].filter((name) => this.suspects.delete(name));
     const endless: string[] = [];
     for (const [name, entry] of await this.peek(names)) {
       if (!isSame(entry, found.get(name)!)) continue;
       if (entry.expiresAtMin === Infinity) endless.push(name);
-      else this.report();
+      else this.report(request);
     }
     if (endless.length === 0) return;
     this.start(async () => {
-      for (const [name, digest] of await this.load(endless, loader))
-        if (digest !== found.get(name)!.digest) this.report();
+      for (const [name, digest] of await this.load(endless, request))
+        if (digest !== found.get(name)!.digest) this.report(request);
     });
   }
 
-  private report(): void {
+  private report({ functionName }: Request): void {
+    const subject = functionName === undefined ? "a cached value" : `a cached result of ${functionName}`;
     this.levels.counters.mismatches++;
-    this.levels.log.warnOnce(
-      "a cached value differs from its source: an invalidation is missing, or has the wrong key",
-    );
+    this.levels.log.warnOnce(`${subject} differs from its source: an invalidation is missing, or has the wrong key`);
   }
 
   /** Returns the digests of the values as they would come back from the cache. */
-  private async load(names: string[], loader: Loader): Promise<Map<string, string>> {
+  private async load(names: string[], { loader }: Request): Promise<NameMap<string>> {
     const { types, hungMs } = this.levels.settings;
     const controller = new AbortController();
     const timer = startTimer(hungMs, () => controller.abort());
@@ -110,12 +110,12 @@ export class Verifier {
       .run(names, {}, () => loader(names, controller.signal))
       .finally(() => timer.close());
     const loaded = names.filter((name) => values.has(name));
-    return new Map(loaded.map((name) => [name, this.digestOf(unpack(pack(values.get(name), types), types))]));
+    return new NameMap(loaded.map((name) => [name, this.digestOf(unpack(pack(values.get(name), types), types))]));
   }
 
-  private async peek(names: string[]): Promise<Map<string, Entry>> {
+  private async peek(names: string[]): Promise<NameMap<Entry>> {
     const sentAt = now();
-    const entries = new Map<string, Entry>();
+    const entries = new NameMap<Entry>();
     for (const [name, lookup] of await this.levels.peek(names)) {
       if (lookup.kind !== "hit") continue;
       const { template, livesMs } = lookup;

@@ -1,4 +1,5 @@
 /** The near cache of one cache: decoded values, limited by their estimated memory. */
+import { NameMap } from "../name-map.js";
 import { now } from "../runtime.js";
 import { type Template, memoryOf } from "../values/template.js";
 import type { Proof, Tracking } from "./tracking.js";
@@ -24,7 +25,7 @@ interface Entry {
 export class NearCache {
   bytes = 0;
   evictionsCount = 0;
-  private readonly entries = new Map<string, Entry>();
+  private readonly entries = new NameMap<Entry>();
 
   constructor(
     private readonly tracking: Tracking,
@@ -52,9 +53,9 @@ export class NearCache {
   }
 
   /** Returns the templates of hits, except those after their soft deadline. */
-  freshOf(names: readonly string[]): Map<string, Template> {
+  freshOf(names: readonly string[]): NameMap<Template> {
     const fresh = names.filter((name) => this.entries.get(name)?.isStale === false);
-    return new Map(fresh.map((name) => [name, this.entries.get(name)!.template]));
+    return new NameMap(fresh.map((name) => [name, this.entries.get(name)!.template]));
   }
 
   probeIfDue(time: number): void {

@@ -8,6 +8,7 @@ import type { Request } from "../connection/connection.js";
 import { type Reply, textOf } from "../connection/resp.js";
 import { Refused } from "../errors.js";
 import { slotOf } from "../keys.js";
+import { NameMap } from "../name-map.js";
 import { now } from "../runtime.js";
 
 /** Further keys are left out of a report. */
@@ -23,29 +24,38 @@ export interface Proof {
 }
 
 interface Subscriber {
+  /** The start of all its names, up to their first colon. */
   readonly prefix: string;
   remove(name: string): void;
   clear(): void;
 }
 
 export class Tracking {
-  /** Weak, so that a cache that is not closed can be collected. */
-  private readonly subscribers = new Set<WeakRef<Subscriber>>();
+  /** By prefix. Weak, so that a cache that is not closed can be collected. */
+  private readonly subscribers = new Map<string, Set<WeakRef<Subscriber>>>();
+  private readonly collected = new FinalizationRegistry<[string, WeakRef<Subscriber>]>(([prefix, reference]) => {
+    const references = this.subscribers.get(prefix)!;
+    references.delete(reference);
+    if (references.size === 0) this.subscribers.delete(prefix);
+  });
   private proofs: Proof[] = [];
   private probedAt = -Infinity;
   private distrustedAt = -Infinity;
   private isProbing = false;
-  private readonly served = new Map<string, Proof>();
+  private readonly served = new NameMap<Proof>();
   private mayReport = true;
 
   constructor(private readonly exchange: (request: Request) => Promise<Reply[]>) {}
 
   subscribe(subscriber: Subscriber): void {
-    this.subscribers.add(new WeakRef(subscriber));
+    const { prefix } = subscriber;
+    const reference = new WeakRef(subscriber);
+    this.subscribers.set(prefix, (this.subscribers.get(prefix) ?? new Set()).add(reference));
+    this.collected.register(subscriber, [prefix, reference]);
   }
 
   hasSubscriber(prefix: string): boolean {
-    return [...this.liveSubscribers()].some((it) => it.prefix === prefix);
+    return this.subscribers.has(prefix);
   }
 
   proofOf(name: string): Proof | undefined {
@@ -75,7 +85,10 @@ export class Tracking {
   }
 
   remove(names: readonly string[]): void {
-    for (const subscriber of this.liveSubscribers()) for (const name of names) subscriber.remove(name);
+    for (const name of names) {
+      const prefix = name.slice(0, name.indexOf(":") + 1);
+      for (const reference of this.subscribers.get(prefix) ?? []) reference.deref()?.remove(name);
+    }
   }
 
   /** Suspends all hits until a later probe is answered: keys have changed whose pushes may not have arrived. */
@@ -99,7 +112,7 @@ export class Tracking {
   }
 
   private clear(): void {
-    for (const subscriber of this.liveSubscribers()) subscriber.clear();
+    for (const references of this.subscribers.values()) for (const it of references) it.deref()?.clear();
   }
 
   /** Partitions that the reply leaves out keep their proofs, which grow old. */
@@ -129,13 +142,5 @@ export class Tracking {
     if (names.length === 0 || !this.mayReport) return;
     const [reply] = await this.exchange({ commands: [["TOUCH", ...names]], deadline: Infinity });
     if (reply instanceof Refused) this.mayReport = false;
-  }
-
-  private *liveSubscribers(): Generator<Subscriber> {
-    for (const reference of this.subscribers) {
-      const subscriber = reference.deref();
-      if (subscriber) yield subscriber;
-      else this.subscribers.delete(reference);
-    }
   }
 }

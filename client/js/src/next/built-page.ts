@@ -4,7 +4,8 @@
  * It counts as an entry that began with the build. The key of a later render can be evicted, so the journal records
  * that the built page was replaced.
  *
- * Without the option, only a 404 may answer, if the journal proves that the page was not published.
+ * Without the option, it answers only if the journal is older than the build. A newer one may replace one that was
+ * lost, with the invalidation of this page.
  */
 import { messageOf } from "../log.js";
 import { Build, type HandlerContext } from "./build.js";
@@ -31,8 +32,7 @@ export class BuiltPage {
   async find(renderedUs = 0): Promise<Found<Content> | undefined> {
     const { journal } = this.entries;
     const { beganUs, failedKeys } = this.build;
-    const isNotFound = this.build.isNotFound(this.key);
-    const isTrusted = isEnabled(OPTION) || (isNotFound && journal.isCompleteSince(beganUs));
+    const isTrusted = isEnabled(OPTION) || journal.isCompleteSince(beganUs);
     const hasFailed = failedKeys.has(this.key);
     if (!isTrusted || renderedUs > beganUs) return undefined;
     const page = await this.read();

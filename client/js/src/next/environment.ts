@@ -18,7 +18,7 @@ export interface Durations {
   expire?: number;
 }
 
-/** Runs requests to the cluster in a span, which is a child of the caller's. */
+/** Runs requests to the cluster in a span, which is a child of the caller's. A read returns nothing for a miss. */
 export type Traced = <T>(operation: string, names: string[], send: () => Promise<T>) => Promise<T>;
 
 /** Throws for an unsupported release. An unknown one, as in a bundle, is accepted. */
@@ -83,7 +83,8 @@ function tracedForCaller({ telemetry, journal }: Entries): Traced {
   return async (operation, names, send) => {
     // No call fails during an outage, but its span does.
     const sendAndCheck = async () => [await detached(send), journal.isAvailable || new Unavailable("outage")] as const;
-    const [result] = await caller.runInAsyncScope(() => telemetry.request(operation, names, sendAndCheck));
+    const isHit = operation === "HMGET" ? ([found]: readonly unknown[]) => found !== undefined : undefined;
+    const [result] = await caller.runInAsyncScope(() => telemetry.request(operation, names, sendAndCheck, isHit));
     return result;
   };
 }
@@ -97,11 +98,17 @@ export async function invalidate(tags: readonly string[], durations: Durations |
 }
 
 function openEntries(): Entries | undefined {
-  const name = process.env.SCATTERHOARD_NAME || "next";
+  const name = process.env.SCATTERHOARD_NAME;
   const urls = process.env.SCATTERHOARD_URL?.match(/[^\s,]+/g);
+  if (!urls) {
+    new Log(name || "next").warn("nothing is cached, because SCATTERHOARD_URL is not set");
+    return undefined;
+  }
+  if (!name) throw new TypeError("SCATTERHOARD_NAME is not set; each site needs its own, because it prefixes the keys");
   const timeoutMs = process.env.SCATTERHOARD_TIMEOUT_MS;
   const compression = parseCompression("SCATTERHOARD_COMPRESSION", process.env.SCATTERHOARD_COMPRESSION || undefined);
-  const options = {
+  return new Entries({
+    urls,
     name,
     compression,
     timeoutMs: timeoutMs ? Number(timeoutMs) : undefined,
@@ -110,8 +117,5 @@ function openEntries(): Entries | undefined {
     metrics: isEnabled("SCATTERHOARD_METRICS"),
     spans: isEnabled("SCATTERHOARD_SPANS"),
     spanKeys: isEnabled("SCATTERHOARD_SPAN_KEYS"),
-  };
-  if (urls) return new Entries({ urls, ...options });
-  new Log(name).warn("nothing is cached, because SCATTERHOARD_URL is not set");
-  return undefined;
+  });
 }

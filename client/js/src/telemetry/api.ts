@@ -19,3 +19,9 @@ interface Providers {
 export function providers(): Providers {
   return (globalThis as { [REGISTRY]?: Providers })[REGISTRY] ?? {};
 }
+
+/** Runs work whose spans begin a new trace. It keeps the rest of the context, such as the baggage. */
+export function outsideTrace<T>(work: () => T): T {
+  const { context } = providers();
+  return context ? context.with(context.active().deleteValue(SPAN_KEY), work) : work();
+}

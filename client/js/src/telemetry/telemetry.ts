@@ -51,12 +51,26 @@ export class Telemetry {
     return this.trace("scatterhoard.load", INTERNAL, this.attributesOf(names), loader);
   }
 
-  /** Runs a request in a span. It has also failed if it returns a `CacheError`, or a list with one. */
-  request<T>(operation: string, names: readonly string[], send: () => Promise<T>): Promise<T> {
+  /** Runs a periodic refresh in a span, so that its load and its fill are one trace. */
+  refresh<T>(names: readonly string[], reload: () => Promise<T>): Promise<T> {
+    if (!this.hasSpans) return reload();
+    return this.trace("scatterhoard.refresh", INTERNAL, this.attributesOf(names), reload);
+  }
+
+  /**
+   * Runs a request in a span. It has also failed if it returns a `CacheError`, or a list with one. For a read, `isHit`
+   * returns true if it has found all its keys.
+   */
+  request<T>(
+    operation: string,
+    names: readonly string[],
+    send: () => Promise<T>,
+    isHit?: (result: T) => boolean,
+  ): Promise<T> {
     this.meter?.followProvider();
     if (!this.hasSpans) return send();
     const attributes = { ...this.attributesOf(names), "db.system.name": "redis", "db.operation.name": operation };
-    return this.trace("scatterhoard.request", CLIENT, attributes, send);
+    return this.trace("scatterhoard.request", CLIENT, attributes, send, isHit);
   }
 
   private attributesOf(names: readonly string[]): Attributes {
@@ -66,7 +80,13 @@ export class Telemetry {
     return attributes;
   }
 
-  private async trace<T>(name: string, kind: SpanKind, attributes: Attributes, work: () => Promise<T>): Promise<T> {
+  private async trace<T>(
+    name: string,
+    kind: SpanKind,
+    attributes: Attributes,
+    work: () => Promise<T>,
+    isHit?: (result: T) => boolean,
+  ): Promise<T> {
     const { context, trace } = providers();
     if (!trace) return work();
     const parent = context?.active();
@@ -77,6 +97,7 @@ export class Telemetry {
       const result = await (context && parent ? context.with(parent.setValue(SPAN_KEY, span), work) : work());
       const error = [result].flat().find((reply) => reply instanceof CacheError);
       if (error) fail(error);
+      if (isHit) span.setAttribute("cache.hit", isHit(result));
       return result;
     } catch (error) {
       fail(error);

@@ -1,6 +1,15 @@
 /** Encodes a value, or rejects it if a reader would get it changed. General packages for MessagePack convert instead. */
 import { isDeepStrictEqual, types } from "node:util";
-import { CUSTOM_PREFIX, type CustomTypes, DEPTH_MAX, type Packed, TYPED_ARRAYS, builtinClassOf } from "./types.js";
+import { CustomValue, type Template } from "./template.js";
+import {
+  CUSTOM_PREFIX,
+  type CustomType,
+  type CustomTypes,
+  DEPTH_MAX,
+  type Packed,
+  TYPED_ARRAYS,
+  builtinClassOf,
+} from "./types.js";
 import { Writer } from "./writer.js";
 
 /** Throws a `TypeError` with the reason, or the error of a custom type. */
@@ -9,6 +18,18 @@ export function pack(value: unknown, customTypes: CustomTypes): Packed {
   packer.write(value, 0);
   const { writer, annotations } = packer;
   return { body: writer.finish(), annotations: annotations.length > 0 ? pack(annotations, new Map()).body : undefined };
+}
+
+/** Like `pack` for the value of a template. It runs no code of the application. */
+export function packTemplate(template: Template, customTypes: CustomTypes): Packed {
+  const encode = (value: CustomValue) => value.data;
+  const wrapped = Array.from(customTypes, ([name, type]): [string, CustomType] => {
+    return [
+      name,
+      { is: (value) => value instanceof CustomValue && value.type === type, encode, decode: () => undefined },
+    ];
+  });
+  return pack(template, new Map(wrapped));
 }
 
 class Packer {

@@ -185,7 +185,8 @@ export class Writes {
 
   /** Waits for running operations, and closes the connection unless others use it. A later call connects again. */
   async close(): Promise<void> {
-    await keepAlive(this.#running.waitUntilIdle(Infinity));
+    await keepAlive(this.#running.waitForEarlier(Infinity));
+    if (this.#running.hasLaterWork) return;
     if (this.#isOpen) this.#queue.link?.release();
     this.#isOpen = false;
   }

@@ -14,6 +14,7 @@ export const node = await new Node(0).ready();
 export const env = {
   ...process.env,
   SCATTERHOARD_URL: `${node.url}/1`,
+  SCATTERHOARD_NAME: "next",
   SCATTERHOARD_TIMEOUT_MS: PATIENCE_MS,
   NEXT_TELEMETRY_DISABLED: "1",
 };

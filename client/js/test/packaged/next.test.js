@@ -102,6 +102,12 @@ test("a built page that fails to render names the option", async () => {
   }
 });
 
+test("built pages need no option if the journal is older than the build", async () => {
+  await node.ask("ZADD", "next:journal", 1, "epoch");
+  const site = await start("old", { SOURCE: undefined });
+  assert.deepEqual(await Promise.all([...BUILT_PATHS, "/post/draft"].map(site.show)), ["old", "old", "old", 404]);
+});
+
 test("built pages need no source, also during an outage", async (t) => {
   const site = await start("old", { ...WITH_BUILT_PAGES, SOURCE: undefined, SCATTERHOARD_TIMEOUT_MS: 5000 });
   const showAll = () => Promise.all([...BUILT_PATHS, "/post/draft"].map(site.show));
@@ -155,4 +161,5 @@ test("an SDK receives metrics and spans, which leave pages static", async () => 
   assert.match(await scrape(), /^scatterhoard_cache_hits_total\{cache="next",level="cluster".* [1-9]/m);
   const requests = () => spansOf(site).filter((it) => it.attributes["scatterhoard.cache"] === "next");
   await until(() => requests().length >= 5 && requests().every((it) => it.parent));
+  for (const isHit of [false, true]) await until(() => requests().some((it) => it.attributes["cache.hit"] === isHit));
 });
