@@ -38,8 +38,6 @@ settings.configure(
         "default": {
             "BACKEND": "scatterhoard.django.ScatterhoardCache",
             "LOCATION": os.environ["BLOG_NODES"],
-            # Otherwise a transaction could cache a row that is then rolled back, and no trigger would report that.
-            "OPTIONS": {"bypass_after_write": True},
         }
     },
 )

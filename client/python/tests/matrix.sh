@@ -16,8 +16,8 @@ install=(-m pip install --quiet --disable-pip-version-check --no-compile)
 if (($# > 1)); then
   "$2" --version
   "$2" -m venv --clear "$dir/newest"
-  "$dir/newest/bin/python" "${install[@]}" "backports.zstd; python_version < '3.14'" cloudpickle django freezegun \
-    gevent gunicorn hatchling hiredis hypothesis lz4 msgspec "psycopg[binary,pool]" pydantic pytest redis tzdata \
+  "$dir/newest/bin/python" "${install[@]}" "backports.zstd; python_version < '3.14'" cloudpickle django flask \
+    freezegun gevent gunicorn hatchling hiredis hypothesis lz4 msgspec "psycopg[binary,pool]" pydantic pytest redis tzdata \
     alembic opentelemetry-exporter-prometheus psycopg2-binary pymysql "sqlalchemy[asyncio]"
   for driver in psycopg psycopg2; do
     HOARD_TEST_DRIVER=$driver "$dir/newest/bin/python" "${pytest[@]}" tests/django_queries

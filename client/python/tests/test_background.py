@@ -3,23 +3,28 @@
 import asyncio
 import contextvars
 import functools
+import inspect
 import math
 import os
 import subprocess
 import sys
-import textwrap
 import threading
+import time
+from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
+from types import SimpleNamespace
 from zoneinfo import ZoneInfo
 
+import flask
 import pytest
+from asgiref.local import Local
 from asgiref.sync import async_to_sync, sync_to_async
 from blog_models import Author, Post
 from conftest import PATIENT
 from django.db import connections, transaction
 from django.utils import timezone, translation
-from loads import near_hit
+from loads import near_hit, never
 from servers import PATIENCE, until
 
 from scatterhoard import AsyncCache, Cache, Refresh
@@ -184,8 +189,13 @@ def test_a_loader_in_the_background_has_the_locale_of_django_and_its_own_connect
             seen.append((connections[database], translation.get_language(), timezone.get_current_timezone_name()))
         return number
 
+    async def load_async():
+        return await sync_to_async(load)()
+
+    select = cache.cached(refresh=OFTEN)(load if kind is Cache else load_async)
+
     def read(loader):
-        return cache.get_or_load(1, loader) if job == "verify" else cache.get_or_load_refreshed(1, OFTEN, loader)
+        return cache.get_or_load(1, loader) if job == "verify" else select()
 
     def is_closed():
         return seen and seen[0][0].connection is None
@@ -204,68 +214,154 @@ def test_a_loader_in_the_background_has_the_locale_of_django_and_its_own_connect
     assert seen[0][1:] == ("de", "Asia/Tokyo") and own.connection is not None
 
 
-LOOPS = {
-    "module": "for id in 1, 2: read(id, lambda: select(id, source))",
-    "no loop": "id = 1; read(id, lambda: select(id, source)); id = 2; read(id, lambda: select(id, source))",
-    "derived": """
-        def load(): return select(id, source)
-        keys = [1, 2]
-        while keys:
-            id = key = keys.pop()
-            read(key, lambda: load())""",
-    "function": """
-        def main():
-            count = 0
-            def load():
-                nonlocal count
-                count += 1
-                return select(id, source)
-            for id in 1, 2: read(id, functools.partial(lambda inner: inner(), inner=lambda: load()))
-            until(lambda: count > 2)
-        main()""",
-    "nonlocal": """
-        def main(own):
-            def replace():
-                nonlocal own
-                own = "new"
-            for id in 1, 2: read(id, lambda: select(id, own))
-            replace()
-        main("old")""",
-}
+@pytest.fixture(params=[Cache, AsyncCache])
+def refreshed(request, node, name, loop):
+    """Decorates plain functions for either kind of cache. Their calls block."""
+    cache = request.param(node.url(), name, near_bytes=1 << 20, **PATIENT)
+
+    def wait(work):
+        return asyncio.run_coroutine_threadsafe(work, loop).result(PATIENCE)
+
+    def decorate(function, **options):
+        options = {"refresh": OFTEN, "name": "f", **options}
+        if request.param is Cache:
+            return cache.cached(**options)(function)
+
+        async def load(*args, **kwargs):
+            return await asyncio.to_thread(function, *args, **kwargs)
+
+        load.__signature__ = inspect.signature(function)
+        call = cache.cached(**options)(load)
+        return functools.wraps(call)(lambda *args, **kwargs: wait(call(*args, **kwargs)))
+
+    yield decorate
+    cache.close() if request.param is Cache else wait(cache.aclose())
 
 
-def run_module(cache, program):
-    names = {"select": lambda *row: list(row), "source": "old", "functools": functools, "until": until}
-    names["read"] = lambda key, loader: cache.get_or_load_refreshed(key, OFTEN, loader, ttl=1000)
-    exec(textwrap.dedent(program) + "\nid = 3; source = 'new'", names)
+@pytest.mark.parametrize("key", [None, lambda params: params["to"]])
+def test_refreshes_have_their_own_copies_of_the_arguments_and_the_first_context(refreshed, key):
+    source, seen, params = ["old"], set(), {}
+
+    def select(params):
+        row = params.pop("to"), tenant.get(), source[0]
+        return seen.add(row) or row
+
+    rate = refreshed(select, key=key)
+    for params["to"] in "USD", "JPY":
+        tenant.set(params["to"].lower())
+        assert rate(params) == (params["to"], tenant.get(), "old")
+    source[0] = "new"
+    until(lambda: len(seen) >= 4)
+    assert seen == {(it, it.lower(), age) for it in ("USD", "JPY") for age in ("old", "new")}
 
 
-@pytest.mark.parametrize("kind", LOOPS)
-def test_a_refresh_keeps_the_variables_of_its_key_and_follows_its_source(name, kind):
+def test_a_refresh_copies_only_the_objects_that_form_its_key(refreshed):
+    source, query, seen = SimpleNamespace(rate="old", lock=threading.Lock()), SimpleNamespace(to="USD"), []
+    rate = refreshed(lambda source, query: seen.append((query.to, source.rate)) or 1, key=lambda _, query: query.to)
+    rate(source, query=query)
+    query.to, source.rate = "JPY", "new"
+    until(lambda: ("USD", "new") in seen)
+    query.lock = source.lock
+    with pytest.raises(TypeError, match="cannot copy an argument"):
+        rate(source, query)
+
+
+def test_the_first_call_lacks_what_its_refreshes_lack(node, name):
+    own, shared, seen = threading.local(), Local(), []
+    with Cache(node.url(), name, **PATIENT) as cache:
+
+        def tenants():
+            return seen.append((getattr(own, "id", None), getattr(shared, "id", None), tenant.get())) or seen[-1]
+
+        own.id = shared.id = "acme"
+        tenant.set("acme")
+        assert cache.cached(refresh=OFTEN)(tenants)() == (None, None, "acme")
+        until(lambda: len(seen) > 2)
+        assert set(seen) == {(None, None, "acme")}
+        assert cache.cached(name="plain")(tenants)() == ("acme", "acme", "acme")
+
+
+def test_a_refreshed_function_raises_its_errors_and_may_call_itself(refreshed):
+    depths = iter(range(2))
+    select = refreshed(lambda id: 1 / id if next(depths, 1) else select(id) + 1, refresh=1000)
+    assert select(1) == 2
+    with pytest.raises(ZeroDivisionError):
+        select(0)
+
+
+def test_no_caller_waits_for_a_refresh_and_a_function_stops_them(refreshed):
+    may_end, calls = threading.Event(), []
+    select = refreshed(lambda id: calls.append(id) or len(calls) == 1 or may_end.wait(PATIENCE))
+    assert select(1) and until(lambda: len(calls) > 1) and select(1) and len(calls) == 2
+    select.stop_refreshing(id=1)
+    may_end.set()
+    time.sleep(0.2)
+    assert len(calls) <= 3
+
+
+@pytest.mark.parametrize("written", ["set", None])
+def test_refreshes_continue_after_a_set(connect, refreshed, written):
+    other, source = connect(), ["old"]
+    assert refreshed(lambda: source[0])() == "old"
+    other.set("f:", written, ttl=None)
+    source[0] = "new"
+    until(lambda: other.get("f:") == "new")
+
+
+@pytest.mark.parametrize("written", ["set", None])
+def test_a_read_after_the_period_reloads_also_the_value_of_a_set(connect, written):
+    cache = connect(near_bytes=1 << 20)
+    cache.set(1, written, ttl=None)
+    near_hit(cache, lambda: cache.get(1))
+    assert cache.get_or_load_refreshed(1, OFTEN, never) == written
+    time.sleep(0.02)
+    assert cache.get_or_load_refreshed(1, OFTEN, lambda: "new") == "new"
+
+
+def test_a_closure_runs_only_for_its_caller(name):
     with Cache("memory://", name) as cache:
-        run_module(cache, LOOPS[kind])
-        until(lambda: cache.get(1)[1] == cache.get(2)[1] == "new")
-        assert (cache.get(1)[0], cache.get(2)[0]) == (1, 2)
+        threads = []
+        for _ in range(2):
+            cache.get_or_load_refreshed(1, OFTEN, lambda: threads.append(threading.current_thread()) or 1)
+            time.sleep(0.1)
+    assert threads == [threading.current_thread()] * 2
 
 
-def test_a_refresh_keeps_the_variables_inside_sync_to_async(name):
-    async def refresh():
-        async with AsyncCache("memory://", name) as cache:
-            for key in 1, 2:
-                await cache.get_or_load_refreshed(key, OFTEN, sync_to_async(lambda: seen.append(key) or 1))  # noqa: B023
-            key, count = 3, len(seen)
-            await asyncio.to_thread(until, lambda: len(seen) > count + 2)
-
-    seen = []
-    asyncio.run(refresh())
-    assert set(seen) == {1, 2}
+@pytest.mark.parametrize(("options", "message"), [({"refresh": 0}, "refresh must be"), ({"soft_ttl": 1}, "only one")])
+def test_a_bad_period_is_named(refreshed, options, message):
+    with pytest.raises(ValueError, match=message):
+        refreshed(never, **options)
 
 
-def test_a_loader_whose_variables_cannot_be_kept_is_not_refreshed(name, caplog):
-    with Cache("memory://", name) as cache:
-        run_module(cache, "def load(): global last; last = id; return id\nfor id in 1, 2: read(id, load)")
-        assert not cache._core().refresher.registered and cache.get_many([1, 2]) == {1: 1, 2: 2}
-    assert caplog.text.count("not refreshed") == 1
+@dataclass
+class Connection:
+    is_open: bool = True
+
+    def close(self):
+        self.is_open = False
+
+
+@pytest.mark.parametrize("job", ["verify", "refresh"])
+def test_a_loader_in_the_background_has_its_own_context_of_flask(name, job):
+    app, cache, opened = flask.Flask(name), Cache("memory://", name, **VERIFY | {"verify": job == "verify"}), []
+
+    def database():
+        if "database" not in flask.g:
+            flask.g.database = Connection()
+            opened.append((flask.g.database, flask.g.shop))
+        return flask.g.database
+
+    @app.teardown_appcontext
+    def release(_):
+        flask.g.pop("database", Connection()).close()
+        flask.g.pop("cart", []).clear()
+
+    select = cache.cached(name="f", refresh=OFTEN if job == "refresh" else None)(lambda: database().is_open)
+    with cache, app.app_context():
+        flask.g.shop, flask.g.cart = "acme", ["tea"]
+        assert database() and select() and select()
+        until(lambda: len(opened) > 1 and not opened[1][0].is_open)
+        assert (database().is_open, flask.g.cart, opened[1][1]) == (True, ["tea"], "acme")
 
 
 def test_failed_verifications_warn_once_with_the_type_of_the_error(name, caplog):
@@ -280,15 +376,22 @@ import asyncio, os, time, scatterhoard
 
 often = scatterhoard.Refresh(0.01, idle=1e6)
 cache = scatterhoard.Cache("memory://", "c", verify=1)
-cache.get_or_load_refreshed(1, often, lambda: 1)
+one = cache.cached(name="one", refresh=often)(lambda: 1)
+one()
 if os.fork():
     assert os.wait()[1] == 0
-cache.get_or_load_refreshed(1, often, lambda: 1)
+one()
 while cache.stats().loads < 3:
     time.sleep(0.01)
 cache.set(2, 2)
 cache.get_or_load(2, lambda: time.sleep(1e6))
-asyncio.run(scatterhoard.AsyncCache("memory://", "c", verify=1).get_or_load_refreshed(2, often, asyncio.Event().wait))
+cache.set("two:", 2)
+
+@scatterhoard.AsyncCache("memory://", "c", verify=1).cached(name="two", refresh=often)
+async def two():
+    await asyncio.Event().wait()
+
+asyncio.run(two())
 """
 
 

@@ -2,12 +2,13 @@
 
 import asyncio
 import os
+import threading
 import time
 
 import pytest
 from conftest import PATIENT
 from freezegun import freeze_time
-from loads import near_hit
+from loads import in_thread, near_hit
 from servers import PATIENCE, PORT, Node, until
 
 from scatterhoard import AsyncCache, Cache, NotDone, Refused, WrongServer
@@ -118,3 +119,22 @@ def test_an_argument_above_the_limit_of_the_node_fails_only_its_command(tmp_path
                 call(large)
         assert cache.get_many([1, 2]) == {2: 2} and "max-value" in caplog.text
         assert cache._core().cluster.link.channel.connections_count == 2
+
+
+def test_close_does_not_wait_for_other_threads_to_pause(node, name):
+    cache, has_ended = Cache(node.url(), name, timeout=10 * PATIENCE), threading.Event()
+
+    def read():
+        while not has_ended.is_set():
+            cache.get_or_load(threading.get_ident(), lambda: "value")
+
+    readers = [in_thread(read) for _ in range(12)]
+    try:
+        for _ in range(20):
+            until(lambda: cache.stats().cluster_hits > 50)
+            time.sleep(0.01)
+            in_thread(cache.close).result(PATIENCE)
+    finally:
+        has_ended.set()
+    assert [it.exception(PATIENCE) for it in readers] == [None] * 12
+    cache.close()

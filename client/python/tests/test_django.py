@@ -115,9 +115,63 @@ def test_a_user_needs_only_the_documented_rules(node, client, name):
     cache.clear()
 
 
-def test_an_unknown_option_is_named(backend):
-    with pytest.raises(ImproperlyConfigured, match="CLIENT_CLASS; there are name, soft_ttl,"):
-        backend(CLIENT_CLASS="x")
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"SERIALIZER": "x"}, "SERIALIZER; there are name, soft_ttl,"),
+        ({"CLIENT_CLASS": "django_redis.client.HerdClient"}, "CLIENT_CLASS must be"),
+        ({"SOCKET_TIMEOUT": "5"}, "SOCKET_TIMEOUT must be"),
+    ],
+)
+def test_an_option_that_has_no_meaning_is_named(backend, options, message):
+    with pytest.raises(ImproperlyConfigured, match=message):
+        backend(**options)
+
+
+def test_the_usual_options_of_django_redis_also_apply_to_a_raw_client(node, name):
+    options = {"CLIENT_CLASS": "django_redis.client.DefaultClient", "SOCKET_TIMEOUT": 80, "SOCKET_CONNECT_TIMEOUT": 70}
+    cache, other = (ScatterhoardCache(node.url(1), {"OPTIONS": {"name": name, **options, **PATIENT}}) for _ in "ab")
+    client = cache.client.get_client(True)
+    assert cache.set("key", 1) and client.exists(cache._name("key", None))
+    assert client is other.client.get_client(write=False) is cache._client
+    arguments = client.connection_pool.connection_kwargs
+    assert (arguments["socket_timeout"], arguments["socket_connect_timeout"]) == (80, 70)
+
+
+def test_a_call_fails_after_the_socket_timeout(relay, name):
+    relay.hold_after = b"HOARD.GET"
+    cache = ScatterhoardCache(relay.url, {"OPTIONS": {"name": name, **PATIENT, "SOCKET_TIMEOUT": 0.1}})
+    assert isinstance(in_thread(cache.get, "key").exception(PATIENCE), NotDone)
+
+
+@pytest.mark.parametrize("is_memory", [False, True])
+def test_set_has_the_conditions_of_django_redis(backend, name, is_memory):
+    cache = ScatterhoardCache("memory://", {"OPTIONS": {"name": name}}) if is_memory else backend()
+    assert [cache.set("k", 1, xx=True), cache.set("k", 2, nx=True), cache.set("k", 3, nx=True)] == [False, True, False]
+    assert not cache.set("k", 4, 0, nx=True) and not asyncio.run(cache.aset("k", 5, nx=True)) and cache.get("k") == 2
+    assert (cache.set("k", 6, None, xx=True), cache.get("k"), cache.ttl("k")) == (True, 6, None)
+
+
+def test_each_call_that_stores_takes_tags(backend, name):
+    async def store():
+        await cache.aset("f", 1, tags=tags)
+        await cache.aset_many({"g": 1}, tags=tags)
+        await cache.aadd("h", 1, tags=tags)
+        await cache.aget_or_set("i", 1, tags=tags)
+
+    cache, tags = backend(), [name]
+    for invalidate in cache.invalidate_tag, lambda it: asyncio.run(cache.ainvalidate_tag(it)):
+        cache.set_many({"kept": 1, "e": 1})
+        cache.set("a", 1, tags=iter(tags))
+        cache.set_many({"b": 1}, tags=tags)
+        assert cache.set("c", 1, nx=True, tags=tags) and cache.set("e", 1, xx=True, tags=tags)
+        assert cache.get_or_set("d", lambda: 1, tags=tags) and cache.incr("a") and cache.touch("b")
+        cache.set("j", 1, version=0)
+        cache.incr_version("j", version=0, tags=tags)
+        asyncio.run(store())
+        assert len(near_hit(cache, lambda: cache.get_many("abcdefghij"))) == 10
+        invalidate(name)
+        assert cache.get_many([*"abcdefghij", "kept"]) == {"kept": 1}
 
 
 def test_times_to_live_are_read_and_changed(backend):

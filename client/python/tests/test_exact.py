@@ -325,14 +325,14 @@ calls = st.tuples(st.lists(arguments, max_size=3), st.dictionaries(st.sampled_fr
 @given(signatures(), st.lists(calls, min_size=4, max_size=12))
 def test_generated_calls_have_the_results_of_the_plain_function(signature, calls):
     cache = Cache("memory://", uuid4().hex)
-    names = {"__name__": "generated", "show": lambda it: json.dumps(it, sort_keys=True, default=repr), "cache": cache}
+    names = {"__name__": "generated", "show": lambda it: json.dumps(it, default=repr), "cache": cache}
     body = "return show({name: it if name == 'more' else repr(it) for name, it in locals().items() if name != 'self'})"
     exec(f"def plain({signature}): {body}\nclass Shop:\n @cache.cached\n def f(self, {signature}): {body}", names)
     plain = names["plain"]
     names["Shop"].__module__ = __name__
     for cached, (args, kwargs) in itertools.product([cache.cached(plain), dataclass(names["Shop"])().f], calls):
         try:
-            expected = plain(*args, **dict(sorted(kwargs.items())))
+            expected = plain(*args, **kwargs)
         except TypeError:
             with pytest.raises(TypeError):
                 cached(*args, **kwargs)
@@ -485,3 +485,21 @@ def test_an_attribute_that_was_set_later_is_no_removed_field(released_codec, lat
         # The values of the release do not always tell. Then they are a miss.
         with contextlib.suppress(*[] if type(value) is Report else [Unreadable]):
             assert vars(new.decode(old.encode(value))) == vars(value)
+
+
+@pytest.mark.parametrize("codec", ["msgpack", "json"])
+@pytest.mark.parametrize("count", [1, 500])
+@pytest.mark.parametrize(
+    "row", [("banned",), (), (1, [2, (3,)]), (1, Level.HIGH), {"a": (1, 2)}, [(1, "a"), [1, "a"]], ((1,), (2,))]
+)
+def test_tuples_stay_tuples(codec, count, row):
+    codec = Codec(codec)
+    for value in row, [row] * count, (row,) * count, {"rows": [row] * count}:
+        assert repr(codec.decode(codec.encode(value))) == repr(value)
+
+
+def test_the_rows_of_a_table_have_one_patch_that_fits_any_reader():
+    rows = [(number, 0.5) for number in range(1000)]
+    codec, pair = Codec("msgpack", compression="none"), NamedTuple("Pair", [("id", int), ("share", float)])
+    assert len(stored := codec.encode(rows)) < len(codec.encode([*map(list, rows)])) + 64
+    assert type(Codec("msgpack", list[pair]).decode(stored)[0]) is pair

@@ -3,6 +3,7 @@
 import asyncio
 import contextvars
 import enum
+import functools
 import inspect
 import pickle
 import threading
@@ -19,7 +20,7 @@ import pytest
 from conftest import PATIENT
 from django.utils.safestring import SafeString
 from freezegun import freeze_time
-from loads import near_hit
+from loads import in_thread, near_hit, waiters_count
 from servers import PATIENCE, until
 
 from scatterhoard import AsyncCache, Cache
@@ -51,6 +52,16 @@ class Query:
 
     def __post_init__(self, text):
         self.words = text.split()
+
+
+@dataclass
+class Repository:
+    def __post_init__(self):
+        self.tenant = "acme"
+
+
+class Slotted(Point):
+    __slots__ = ("tenant",)
 
 
 @Cache("localhost", "unused").cached()
@@ -86,10 +97,57 @@ def test_different_arguments_are_different_keys():
     assert FunctionKeys(b"f:", lambda a, b: None, None).name((17, "en"), {}) == b'f:17:"en"'
 
 
-@pytest.mark.parametrize("argument", [object(), [len], {"a": iter(())}, Point(object()), Point3(1, 2), Query("a")])
+@pytest.mark.parametrize(
+    "argument",
+    [object(), [len], {"a": iter(())}, Point(object()), Point3(1, 2), Query("a"), Repository(), Slotted(1)],
+)
 def test_an_argument_without_a_stable_key_is_an_error(argument):
     with pytest.raises(TypeError, match="no stable key"):
         at_the_top(argument)
+
+
+def test_a_cached_property_is_no_part_of_a_key():
+    @dataclass
+    class Shop:
+        id: int
+        label = functools.cached_property(lambda self: str(self.id))
+
+    shop = Shop(1)
+    assert shop.label and describe(shop) == describe(Shop(1))
+
+
+AB, BA = {"a": 1, "b": 2}, {"b": 2, "a": 1}
+
+
+@pytest.mark.parametrize("codec", ["msgpack", "pickle"])
+@pytest.mark.parametrize("soft_ttl", [None, 500])
+@pytest.mark.parametrize("result", [repr, lambda it: (repr(it) * 999,), lambda it: repr(it).index("'a'") % 2 or None])
+def test_each_order_of_dicts_has_its_own_result_and_one_key(cache, codec, soft_ttl, result):
+    arguments = [[AB, AB], [AB, BA], [BA, AB], [BA, BA], [AB, AB]]
+    select = cache.cached(name="f", codec=codec, soft_ttl=soft_ttl)(lambda it: result(it))
+    for loads_count, it in enumerate(arguments, 1):
+        assert select(it) == near_hit(cache, lambda it=it: select(it)) == result(it)
+        assert cache.stats().loads == loads_count
+    select([BA, AB])
+    assert select.invalidate([AB, BA]) and not select.invalidate([BA, AB])
+
+
+def test_none_is_not_the_result_for_another_order_and_has_its_time_to_live(cache, client, name):
+    first = cache.cached(name="f", ttl=9000)(lambda **columns: None if next(iter(columns)) == wanted else "row")
+    for wanted, one, other in [("a", AB, BA), ("b", BA, AB)]:  # noqa: B007
+        first.invalidate(**one)
+        assert first(**one) is near_hit(cache, lambda one=one: first(**one)) is None
+        assert 0 < client.execute_command("HOARD.GET", f'{name}:f:dict("a"=1,"b"=2)')[-1] <= 60_000
+        assert first(**other) == "row"
+
+
+def test_a_caller_does_not_get_the_running_load_of_another_order(cache):
+    may_end = threading.Event()
+    first = cache.cached(name="f")(lambda columns: may_end.wait(PATIENCE) and next(iter(columns)))
+    calls = [in_thread(first, it) for it in (AB, BA)]
+    until(lambda: waiters_count(cache))
+    may_end.set()
+    assert [it.result(PATIENCE) for it in calls] == ["a", "b"]
 
 
 def test_two_functions_never_share_a_key(cache):
@@ -330,3 +388,21 @@ def test_models_that_a_function_can_tell_apart_have_different_keys():
     private._user = 1
     models = [Filter(), Filter(page=1), Filter(page=2), Filter(other=1), Filter(site="http://a.example"), private]
     assert len({describe(it) for model in models for it in (model, model.model_copy(deep=True))}) == len(models)
+
+
+def test_a_burst_that_outlasts_the_timeout_and_the_lease_is_cached(node, name):
+    async def load():
+        return "row"
+
+    async def job(cache, key):
+        time.sleep(0.001)
+        return await cache.get_or_load(key, load)
+
+    async def main():
+        async with AsyncCache(node.url(), name, timeout=0.5, lease=5) as cache:
+            await cache.clear()
+            await asyncio.gather(*(job(cache, key) for key in range(6000)), return_exceptions=True)
+            return cache.stats().degraded_loads == 0 and len(await cache.get_many(range(6000))) == 6000
+
+    # A busy machine may cause a real timeout.
+    until(lambda: asyncio.run(main()))

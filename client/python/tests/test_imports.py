@@ -9,8 +9,8 @@ from servers import ROOT
 SOURCE = ROOT / "client/python/src"
 # A module may import its own folder, and the entries before it.
 ORDER = """
-    errors _clock _interruption _keys _glob _stats _statements _address _resp _near _sql_values _rows
-    _values _codec _functions _methods _runtime _telemetry _settings _connection
+    errors _clock _interruption _keys _glob _stats _statements _observers _address _resp _near _sql_values _rows
+    _values _codec _functions _methods _arguments _runtime _telemetry _settings _connection
     _loading _base cache async_cache _writes writes _ids ids
     _django django alembic _queries queries __init__
 """

@@ -9,7 +9,7 @@ from servers import PATIENCE, PORT, until
 
 from scatterhoard import InDoubt, NotDone, Overloaded, Unavailable
 from scatterhoard._connection.cluster import Cluster
-from scatterhoard._connection.outage import Breaker, PendingInvalidations
+from scatterhoard._connection.outage import DELETE_MATCHING, Breaker, PendingInvalidations
 from scatterhoard.django import ScatterhoardCache
 
 CLOSED = f"redis://127.0.0.1:{PORT + 8}"
@@ -216,3 +216,31 @@ def test_a_pending_invalidation_covers_only_its_keys_and_its_database():
     assert other.covering(b"a:1") == []
     own.withdraw()
     assert (own.covering(b"a:1"), sibling.covering(b"a:1")) == ([clear], [])
+
+
+def test_the_cost_of_a_read_is_independent_of_the_pending_invalidations(monkeypatch):
+    pending, compared = PendingInvalidations(9999), []
+    monkeypatch.setattr("scatterhoard._connection.outage.matches", lambda *pair: compared.append(pair))
+    commands = [(b"HOARD.INVALIDATE", b"PREFIX", b"a:%d:" % it) for it in range(999)]
+    commands += [(DELETE_MATCHING, b"b:%d:*x" % it) for it in range(999)]
+    commands += [(DELETE_MATCHING, b"c:*:%d" % it) for it in range(999)]
+    pending.add([*commands, (b"EVAL", b"", b"1", b"lock")], 0)
+    names = b"a:17:1", b"a:17", b"b:17:y", b"c:1", b"lock", b"d"
+    assert ([pending.covers(it) for it in names], len(compared)) == ([True, False, False, True, True, False], 1)
+    pending.add([tag := (b"HOARD.INVALIDATE", b"TAG", b"t")], 0)
+    assert pending.covers(b"d")
+    for command in tag, *commands:
+        pending.confirm(command, 0)
+    assert [it for it in names if pending.covers(it)] == [b"lock"]
+
+
+@pytest.mark.parametrize("invalidate", [lambda it: it.delete(2), lambda it: it.invalidate_tag("t")])
+def test_too_many_pending_invalidations_clear_the_cache(connect, relay, may_retry, invalidate):
+    cache, other = connect(relay.url, timeout=0.05, pending_invalidations_max=1), connect()
+    other.set(2, "old", tags=["t"])
+    fail_once(relay, lambda: cache.delete(1))
+    fail_once(relay, lambda: invalidate(cache))
+    assert cache.get_or_load(2, lambda: "new") == "new"
+    may_retry.set()
+    until(lambda: not cache.stats().pending_invalidations)
+    assert other.get(2) is None

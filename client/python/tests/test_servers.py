@@ -8,6 +8,7 @@ from loads import near_hit, never
 from servers import PORT, Node, is_listening, until
 
 from scatterhoard import Cache, PermissionDenied, WrongServer
+from scatterhoard._address import Address
 
 # The rules of the manual.
 RULES = "+select +ping +client|tracking +hoard.probe +hoard.get +hoard.set +hoard.fill +hoard.release +del"
@@ -143,6 +144,14 @@ def test_tls_and_unix_sockets_work_and_certificates_are_checked(connect, secure)
         connect(f"redis://127.0.0.1:{port}").get_or_load(1, never)
 
 
+def test_given_authorities_replace_those_of_the_system(connect, secure, tmp_path, monkeypatch):
+    port, folder = secure
+    monkeypatch.setenv("SSL_CERT_FILE", str(folder / "crt"))
+    assert connect(f"rediss://127.0.0.1:{port}").get("missing") is None
+    with pytest.raises(WrongServer, match="certificate"):
+        connect(f"rediss://127.0.0.1:{port}?ssl_ca_path={tmp_path}").get_or_load(1, never)
+
+
 def test_a_client_certificate_and_the_password_of_the_default_user_are_sent(connect, secure, tmp_path):
     own, authority = tmp_path, secure[1]
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=app -keyout key -out crt"
@@ -158,3 +167,16 @@ def test_a_client_certificate_and_the_password_of_the_default_user_are_sent(conn
             connect(f"rediss://{url}").get(1)
     finally:
         node.kill()
+
+
+@pytest.mark.parametrize("scheme", ["redis://", "rediss://", "unix://", ""])
+@pytest.mark.parametrize("password", ["sec#r", "sec/r", "sec?r", "17#sec", "17/sec", "17?sec=r", "a@sec/r", "[sec"])
+def test_the_error_for_an_unescaped_password_quotes_none_of_it(scheme, password):
+    with pytest.raises(ValueError, match="percent-encode") as error:
+        Address.parse(f"{scheme}app:{password}@localhost/1")
+    assert "sec" not in str(error.value) and error.value.__context__ is None
+
+
+def test_a_path_and_an_option_may_have_an_at_sign():
+    assert Address.parse("unix:///run/user@1/socket").label == "/run/user@1/socket"
+    assert Address.parse("redis://localhost?client_name=a@b").options["client_name"] == "a@b"

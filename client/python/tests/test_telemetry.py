@@ -12,10 +12,12 @@ import blog_models  # noqa: F401 (configures Django)
 import pytest
 from conftest import PATIENT
 from django.core.cache import cache as site_cache
+from django.core.cache import caches
 from django.http import HttpResponse
 from django.test import AsyncClient, Client, override_settings
 from django.urls import path
 from loads import HeldLoad, in_thread, near_hit, never
+from opentelemetry import baggage, context
 from opentelemetry.trace import SpanKind, StatusCode
 from servers import PATIENCE, ROOT, until
 from telemetry import exporter, series, spans, tracer
@@ -64,7 +66,9 @@ def test_a_django_site_has_spans_and_the_metrics_of_rust(site, name, visit):
     lookup, inner, load, *_ = exporter.get_finished_spans()
     assert (inner.parent, lookup.name, lookup.kind) == (load.context, "scatterhoard.request", SpanKind.CLIENT)
     assert load.attributes == {"scatterhoard.cache": name, "scatterhoard.keys_count": 1}
-    assert lookup.attributes == {**load.attributes, "db.system.name": "redis", "db.operation.name": "HOARD.GET"}
+    database = {"db.system.name": "redis", "db.operation.name": "HOARD.GET"}
+    assert lookup.attributes == {**load.attributes, **database, "cache.hit": False}
+    assert spans(name)[-1].attributes["cache.hit"] is True
     assert all(it.parent == page.context and "secret" not in it.to_json() for it in spans(name))
 
     seen, levels = counts(name), ("total", "near", "cluster")
@@ -114,11 +118,32 @@ def test_polls_and_near_hits_of_batches_have_no_spans(connect, relay, name):
     assert (operations(name), counts(name)) == (["HOARD.GET"], {})
 
 
-def test_refreshes_do_not_prolong_the_trace_of_their_first_caller(connect, name):
-    cache = connect(spans=True)
-    with tracer.start_as_current_span("page"):
-        cache.get_or_load_refreshed(1, Refresh(0.01, PATIENCE), lambda: 1)
-    until(lambda: any(it.name == "scatterhoard.load" and it.parent is None for it in spans(name)))
+@pytest.mark.parametrize("has_spans", [False, True])
+def test_each_refresh_is_one_new_trace_with_the_baggage_of_the_first_caller(name, has_spans):
+    def select():
+        with tracer.start_as_current_span("query") as span:
+            return queries.append((span.context.trace_id, baggage.get_baggage("tenant"))) or 1
+
+    queries, token = [], context.attach(baggage.set_baggage("tenant", "acme"))
+    with Cache("memory://", name, spans=has_spans) as cache, tracer.start_as_current_span("page") as page:
+        cache.cached(refresh=Refresh(0.01, PATIENCE))(select)()
+        until(lambda: len(queries) > 3)
+    context.detach(token)
+    (first, second, third), tenants = zip(*queries[:3], strict=True)
+    assert first == page.context.trace_id and len({first, second, third}) == 3 and set(tenants) == {"acme"}
+    own = [it.attributes.get("db.operation.name", it.name) for it in spans(name) if it.context.trace_id == second]
+    assert own == ["scatterhoard.load", "HOARD.FILL", "scatterhoard.refresh"] * has_spans
+
+
+def test_the_aliases_of_django_have_their_own_labels(name):
+    backend = {"BACKEND": "scatterhoard.django.ScatterhoardCache", "OPTIONS": {"metrics": True, "spans": True}}
+    aliases = {it: {**backend, "LOCATION": f"memory://{name}", "KEY_PREFIX": it} for it in ("default", name)}
+    with override_settings(CACHES=aliases):
+        caches[name].set("key", 1)
+        assert (caches["default"].get("key"), caches[name].get("key")) == (None, 1)
+    assert counts("django")["misses_total total"] == counts(f"django:{name}")["hits_total total"] == 1
+    assert operations(f"django:{name}") == ["HOARD.SET", "HOARD.GET"]
+    assert Cache(f"memory://{name}", "django", codec="pickle").delete(f"{name}:1:key")
 
 
 def test_caches_with_one_name_add_up_also_after_their_end(name):

@@ -109,7 +109,7 @@ def test_a_value_that_would_lose_its_type_is_an_error(value):
 
 def test_plain_data_needs_no_type():
     codec, time = Codec("msgpack"), datetime(2020, 1, 1, tzinfo=UTC)
-    assert codec.decode(codec.encode({1: (time, b"", None), (1, 2): 0.5})) == {1: [time, b"", None], (1, 2): 0.5}
+    assert codec.decode(codec.encode({1: (time, b"", None), (1, 2): 0.5})) == {1: (time, b"", None), (1, 2): 0.5}
     assert str(codec.decode(codec.encode([float("nan")]))) == "[nan]"
     with pytest.raises(TypeError, match="Row"):
         codec.encode(namedtuple("Row", "id")(1))
@@ -131,7 +131,7 @@ class OrderTuple(NamedTuple):
 @pytest.mark.parametrize("kind", [Order, OrderStruct, OrderTuple])
 def test_a_field_that_would_lose_its_type_is_an_error(kind):
     codec = Codec("msgpack", kind)
-    assert codec.decode(codec.encode(kind({"sizes": (1, 2)}))) == kind({"sizes": [1, 2]})
+    assert codec.decode(codec.encode(kind({"sizes": (1, 2)}))) == kind({"sizes": (1, 2)})
     with pytest.raises(TypeError, match="Decimal: it would be read as str"):
         codec.encode(kind({"price": Decimal(1)}))
 

@@ -46,7 +46,7 @@ class Address:
                 raise ValueError("memory:// takes only a name and a database, as in memory://test/1")
             return Address(parts[1], int(parts[2] or 0), False, {})
         url = url if "://" in url else f"redis://{url}"
-        options: dict[str, Any] = parse_url(url)  # type: ignore[no-untyped-call]
+        options = _parse_url(url)
         options.pop("connection_class", None)
         is_tls = url.lower().startswith("rediss:")
         for option, value in options.items():
@@ -68,11 +68,13 @@ class Address:
     def tls_context(self) -> ssl.SSLContext:
         """Reads the files each time, so that a new connection uses renewed certificates."""
         option = self.options.get
-        context, mode = ssl.create_default_context(), VERIFY_MODES[option("ssl_cert_reqs", "required")]
+        # Given authorities replace those of the system.
+        context = ssl.create_default_context(
+            cafile=option("ssl_ca_certs"), capath=option("ssl_ca_path"), cadata=option("ssl_ca_data")
+        )
+        mode = VERIFY_MODES[option("ssl_cert_reqs", "required")]
         context.check_hostname = mode != ssl.CERT_NONE and option("ssl_check_hostname", True)
         context.verify_mode = mode
-        if any(authorities := [option(name) for name in ("ssl_ca_certs", "ssl_ca_path", "ssl_ca_data")]):
-            context.load_verify_locations(*authorities)
         if certificate := option("ssl_certfile") or option("ssl_keyfile"):
             context.load_cert_chain(certificate, option("ssl_keyfile"), option("ssl_password"))
         if ciphers := option("ssl_ciphers"):
@@ -91,3 +93,22 @@ class Address:
         if getattr(error, "reason", None) in NO_TLS_REASONS:
             return WrongServer(f"{self.label} does not use TLS: {error}")
         return NotDone(f"cannot connect to {self.label}: {str(error) or 'timeout'}")
+
+
+def _parse_url(url: str) -> dict[str, Any]:
+    """Quotes nothing of a URL whose password may have been cut into a host, a port and a path."""
+    try:
+        parts = urlsplit(url)
+        # Only the path of a socket and the value of an option may have an "@" too.
+        cut = parts.path if parts.hostname else "", parts.fragment, parts.query.partition("=")[0]
+        if "@" not in "".join(cut):
+            options: dict[str, Any] = parse_url(url)  # type: ignore[no-untyped-call]
+            if "@" not in parts.query or options.keys() <= URL_OPTIONS | TLS_OPTIONS | {"connection_class"}:
+                return options
+    except ValueError:
+        if "@" not in url:
+            raise
+    raise ValueError(
+        "a URL with a password is invalid; check its scheme, port and options, and percent-encode the password, "
+        "as with `urllib.parse.quote(password, safe='')`"
+    )

@@ -1,5 +1,6 @@
 """The parts of `Cache` and `AsyncCache` that do not wait: settings, names, encoding and statistics."""
 
+import contextlib
 import copy
 import functools
 import os
@@ -7,6 +8,8 @@ import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar
 
+from ._arguments import KeptCall
+from ._clock import monotonic
 from ._codec import OTHER_CODEC, Codec, CodecName, CustomCodec, needs_type
 from ._connection.memory import NearMemory
 from ._functions import FunctionKeys, FunctionNames, return_type
@@ -14,13 +17,12 @@ from ._interruption import raise_interruption
 from ._keys import Key, encode_key
 from ._loading import KEY_BYTES_MAX, Core
 from ._loading.background import Caller, KeyedCall
-from ._loading.binding import Unbindable, bind
 from ._loading.process import Encoded, Process
-from ._loading.refresh import Refresh, Registration
+from ._loading.refresh import FRESHNESS_EXTRA_SECONDS, Refresh, Registration
 from ._methods import Invalidation, Method
 from ._near import NearCache
 from ._runtime import Loader, LoaderCall, Runtime, process_identity
-from ._settings import Lifetime, Options, Settings, Tags, Ttl
+from ._settings import Lifetime, Options, Seconds, Settings, Tags, Ttl, _seconds
 from ._stats import Stats
 
 K = TypeVar("K", bound=Key)
@@ -89,8 +91,10 @@ def _as_key(key: object) -> Key:
 
 
 class BaseCache(Generic[V]):
+    _label: str | None = None
+
     def __init__(self, urls: str | Sequence[str], name: str, value_type: Any, options: Options) -> None:
-        self._settings = Settings(urls, name, options)
+        self._settings = Settings(urls, name, options, self._label)
         self._prefix = self._settings.prefix
         self._verify = self._settings.verify or None
         self._type = Any if value_type is None else value_type
@@ -127,34 +131,21 @@ class BaseCache(Generic[V]):
         return stats
 
     def stop_refreshing(self, key: Key) -> None:
-        """Ends the periodic refreshes of a key by this process. A running one is still stored."""
-        name = self._prefix + encode_key(key)
-        for core in list(self._state().cores.values()):
-            core.refresher.registered.pop(name, None)
+        """Like `stop_refreshing` of a cached function, for the key of one of its calls."""
+        self._stop_refreshing([self._prefix + encode_key(key)])
 
-    def _register(
-        self, core: Core, name: bytes, refresh: Refresh, loader: Callable[[], Any], ttl: Ttl, tags: Tags
-    ) -> Lifetime:
-        """Starts the periodic refreshes of a key, unless they are running. Returns the lifetime of its values."""
+    def _stop_refreshing(self, names: list[bytes]) -> None:
+        for core in list(self._state().cores.values()):
+            for name in names:
+                core.refresher.registered.pop(name, None)
+
+    def _get_near_within(self, core: Core, name: bytes, refresh: Refresh) -> Any:
+        """Like `Core.get_near`, but skips a value that would outlast the period."""
         if not isinstance(refresh, Refresh):
             raise TypeError(f"refresh must be a Refresh, as in Refresh(every=30), not {type(refresh).__qualname__}")
-        if registration := core.refresher.registered.get(name):
-            refresh = registration.refresh
-        lifetime = self._settings.refreshed_lifetime(refresh.every, ttl, tags)
-        if not registration and len(name) <= KEY_BYTES_MAX:
-            try:
-                loader = bind(loader, {})
-            except Unbindable as function:
-                core.process.warn_once(
-                    (str(function), "unbindable"),
-                    f"keys are not refreshed, only reloaded by reads: {function} assigns outer variables, and uses "
-                    "one that varies with the key; pass that as an argument, as in `functools.partial(select, id)`",
-                )
-                return lifetime
-            caller = Caller(core.runtime)
-            check = functools.partial(core.refresh_if_due, name, caller.adapt(load_one(loader)), self._codec, lifetime)
-            core.refresher.add(Registration(name, refresh, check, caller.context))
-        return lifetime
+        if core.near.is_fresh_after(name, monotonic() + refresh.every + FRESHNESS_EXTRA_SECONDS):
+            return ...
+        return core.get_near(name, self._codec)
 
     def _state(self) -> State:
         identity = process_identity()
@@ -181,6 +172,16 @@ async def _load_one(loader: Callable[[], Any], missing: list[bytes]) -> dict[byt
     return {missing[0]: await LoaderCall(loader)}
 
 
+async def _load_pickled(loader: Loader, codec: Codec, missing: list[bytes]) -> dict[bytes, Any]:
+    """Lets a lazy result, such as a queryset, run its query with the connections of the loader."""
+    values = await loader(missing)
+    for value in values.values():
+        # The load reports this error.
+        with contextlib.suppress(Exception):
+            codec.encode_optional(value)
+    return values
+
+
 def decorate_now_or_later(decorate: Callable[[Any], Any], function: object) -> Any:
     """For `@cached` and `@cached(...)`."""
     if function is None:
@@ -192,6 +193,8 @@ def decorate_now_or_later(decorate: Callable[[Any], Any], function: object) -> A
 
 class Decoration:
     """The arguments of `cached`, for one function."""
+
+    refresh: Refresh | None = None
 
     def __init__(
         self,
@@ -205,15 +208,20 @@ class Decoration:
         ttl: Ttl,
         soft_ttl: Ttl,
         tags: FunctionTags,
+        refresh: Seconds | Refresh | None,
     ) -> None:
         self._cache = cache
         self._function = function
         self._type = value_type
         self._tags = tags if callable(tags) else None
         self._lifetime = cache._settings.lifetime(ttl, soft_ttl, () if callable(tags) else tags)
+        if refresh is not None:
+            if soft_ttl is not ...:
+                raise ValueError("the period of `refresh` replaces `soft_ttl`; pass only one of them")
+            self.refresh = refresh if isinstance(refresh, Refresh) else Refresh(_seconds("refresh", refresh))
+            self._lifetime = cache._settings.refreshed_lifetime(self.refresh.every, ttl, self._lifetime.tags)
         self.keys = FunctionKeys(cache._prefix + cache._functions.register(function, name), function, key)
         self._copies_arguments = key is None and self._lifetime.soft_ttl and cache._settings.background_reload
-        self._has_key_function = key is not None
         self._choice = cache._settings.codec if codec is None else codec
         self._subject = f"a result of {name or function.__qualname__}"
         # Not a `cached_property`: in Python 3.11 that has a lock, which a fork could leave locked.
@@ -237,20 +245,41 @@ class Decoration:
         return Codec(self._choice, value_type, self._subject, compression=self._cache._settings.compression)
 
     def complete(self, call: Callable[..., Any], delete: Callable[[list[bytes]], Any]) -> Any:
-        """Adds `invalidate` to the wrapper of the function."""
+        """Adds `invalidate` and `stop_refreshing` to the wrapper of the function."""
         invalidation = Invalidation(self._function, self.keys, delete)
         call.__dict__["invalidate"] = invalidation.function()
+        stopping = Invalidation(self._function, self.keys, self._cache._stop_refreshing)
+        call.__dict__["stop_refreshing"] = stopping.function()
         return Method(call, invalidation) if invalidation.is_method else call
 
     def loader(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Loader:
+        if self.refresh:
+            loader = load_one(KeptCall(self._function, self.keys, args, kwargs))
+            codec = self.codec if self._choice == "pickle" else None
+            return functools.partial(_load_pickled, loader, codec) if codec else loader
         if self._copies_arguments:
             # A reload runs after the call has returned, when the caller may have changed them.
             args, kwargs = copy.deepcopy((args, kwargs))
-        kind = KeyedCall if self._cache._verify and not self._has_key_function else functools.partial
+        kind = KeyedCall if self._cache._verify and not self.keys.has_key_function else functools.partial
         return load_one(kind(self._function, *args, **kwargs))
 
     def lifetime(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lifetime:
         if self._tags is None:
             return self._lifetime
         tags = self.keys.apply(self._tags, args, kwargs)
+        if self.refresh:
+            return self._cache._settings.refreshed_lifetime(self.refresh.every, self._lifetime.ttl, tags)
         return self._cache._settings.lifetime(self._lifetime.ttl, self._lifetime.soft_ttl, tags)
+
+    def keep_refreshing(
+        self, core: Core, name: bytes, codec: Codec, args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> None:
+        """Records a read. Starts the periodic refreshes of its key, unless they are running."""
+        if registration := core.refresher.registered.get(name):
+            registration.read_at = monotonic()
+        elif self.refresh and len(name) <= KEY_BYTES_MAX and core.refresher.has_room():
+            caller = Caller(core.runtime)
+            caller.leave_trace()
+            loader, lifetime = caller.adapt(self.loader(args, kwargs)), self.lifetime(args, kwargs)
+            check = functools.partial(core.refresh_if_due, name, loader, codec, lifetime)
+            core.refresher.add(Registration(name, self.refresh, check, caller.context))

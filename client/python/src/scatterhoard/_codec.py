@@ -4,7 +4,7 @@ import contextlib
 import dataclasses
 import pickle
 from collections.abc import Callable, Iterable
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, Literal, Protocol, Self, TypeAlias
 
 import msgspec
@@ -12,7 +12,7 @@ import msgspec.inspect
 
 from ._interruption import raise_interruption
 from ._values import exact, models
-from ._values.format import LZ4, VALUE_BYTES_MAX, ZSTD, Compression, unwrap, wrap
+from ._values.format import LZ4, VALUE_BYTES_MAX, ZSTD, Compression, absence, order_frame, unwrap, wrap
 
 CodecName: TypeAlias = Literal["msgpack", "json", "pickle"]
 
@@ -23,6 +23,8 @@ CODEC_NAMES = {0: "msgpack", 1: "json", 2: "bincode", 3: "raw", 4: "pickle"}
 CUSTOM_HEADER = 0x88
 # A comparison by columns is slower for a few rows.
 TABLE_BYTES_MIN = 512
+# A program mostly has few orders of dicts, which are in its source.
+ORDERS_COUNT_MAX = 1024
 OTHER_CODEC = "or use codec='pickle' or your own codec"
 
 
@@ -42,6 +44,10 @@ class Unreadable(Exception):
 class Codec:
     """Converts between values of one type and stored bytes."""
 
+    order = b""
+    """The frame that its entries have. See `ordered`."""
+    _absence: bytes | None = None
+
     def __init__(
         self,
         choice: CodecName | CustomCodec,
@@ -50,7 +56,7 @@ class Codec:
         *,
         compression: Compression = "zstd",
     ) -> None:
-        self.header = header_of(choice)
+        self.header = self._plain_header = header_of(choice)
         self.subject = subject
         """For warnings."""
         self._type = value_type
@@ -64,6 +70,7 @@ class Codec:
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update(state)
+        self._plain_header = self.header
         # At the first use, because the type may be a class that is still being unpickled.
         self._dump: Callable[[Any], bytes] = lambda value: self._compile()._dump(value)
         self._load: Callable[[bytes], Any] = lambda body: self._compile()._load(body)
@@ -82,7 +89,7 @@ class Codec:
         return self
 
     def encode_optional(self, value: Any) -> bytes | None:
-        return None if value is None else self.encode(value)
+        return self._absence if value is None else self.encode(value)
 
     def encode(self, value: Any) -> bytes:
         """Raises `Altered` for a value that readers would get changed, and another error for one that does not fit the
@@ -92,7 +99,7 @@ class Codec:
             raise TypeError(f"a codec must return bytes, not {type(body).__qualname__}")
         if len(body) > VALUE_BYTES_MAX:
             raise ValueError(f"a value of {len(body)} bytes exceeds the maximum of {VALUE_BYTES_MAX}; cache its parts")
-        stored = wrap(self.header, body, patch, self._compression)
+        stored = wrap(self.header, body, patch, self._compression, self.order)
         if patch and len(stored) > VALUE_BYTES_MAX:
             raise exact.Altered(f"with its exact types it exceeds {VALUE_BYTES_MAX} bytes; cache its parts")
         return stored
@@ -100,9 +107,11 @@ class Codec:
     def decode(self, stored: bytes) -> Any:
         """Returns a new object. Raises `Unreadable`."""
         try:
-            if stored[0] == self.header:
+            if stored[0] == self._plain_header:
                 return self._load(stored[1:])
-            body, patch = unwrap(self.header, stored)
+            if stored == self._absence:
+                return None
+            body, patch = unwrap(self.header, stored, self.order)
             decoded = self._load(body)
             return exact.apply(msgspec.msgpack.decode(patch), decoded, self._body(body)) if patch else decoded
         # Unpickling and `__post_init__` can raise anything.
@@ -137,6 +146,16 @@ class Codec:
             return "name its type with `type=` or a return annotation"
         declared = self._type.__qualname__ if isinstance(self._type, type) else self._type
         return f"make the value and its declared type, {declared}, agree"
+
+
+@lru_cache(ORDERS_COUNT_MAX)
+def ordered(codec: Codec, *order: object) -> Codec:
+    """Returns the codec for the results of calls whose dicts have this order. It reads no entry of another order."""
+    other = object.__new__(Codec)
+    vars(other).update(vars(codec))
+    other.order = order_frame(order)
+    other._plain_header, other._absence = -1, absence(codec.header, other.order)
+    return other._compile()
 
 
 def header_of(choice: CodecName | CustomCodec) -> int:
@@ -223,8 +242,10 @@ def _rejection(value: Any, cause: object, advice: str) -> TypeError:
 
 
 def _check_types(value: Any, decoded: Any, advice: str) -> None:
-    """Rejects a value with a part that has lost its type, such as a dataclass that became a dict. Tuples may become
-    lists, as in JSON."""
+    """Rejects a value with a part that has lost its type, such as a dataclass that became a dict. A patch restores
+    tuples."""
+    if exact.are_rows(value, decoded):
+        return
     if type(value) in (list, tuple) and isinstance(decoded, list | tuple):
         for part, decoded_part in zip(value, decoded, strict=False):
             _check_types(part, decoded_part, advice)

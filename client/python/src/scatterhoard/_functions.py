@@ -2,6 +2,9 @@
 
 A key is the name of the function, and then its arguments in the order of the parameters, with defaults. The text of an
 argument is the same in all processes, and differs between types: 1, "1" and True are three keys.
+
+The items of dicts are sorted, so that `invalidate` takes any order. A function can tell orders apart, though. So unless
+the dicts of a call were sorted already, its entry records their *order*, and is a miss for any other.
 """
 
 import dataclasses
@@ -9,13 +12,15 @@ import functools
 import inspect
 import sys
 import typing
-from collections.abc import Callable
+from bisect import bisect_left
+from collections.abc import Callable, Iterable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
+from itertools import repeat
 from pathlib import PurePath
-from types import ModuleType, SimpleNamespace
-from typing import Any, Concatenate, ParamSpec, Protocol, Self, TypeVar, overload
+from types import FunctionType, MemberDescriptorType, ModuleType, SimpleNamespace
+from typing import Any, Concatenate, ParamSpec, Protocol, Self, TypeAlias, TypeVar, overload
 from uuid import UUID
 
 from ._clock import real_class
@@ -36,6 +41,12 @@ S = TypeVar("S")
 R_co = TypeVar("R_co", covariant=True)
 I_co = TypeVar("I_co", covariant=True)
 
+# For each dict of a call, the permutation that sorts it, or None if it is sorted.
+Order: TypeAlias = list[tuple[int, ...] | None]
+
+# These have no data of the program: the parameters of a generic class, and the state of pydantic and SQLAlchemy.
+BOOKKEEPING = "__orig_class__", "__pydantic_", "_sa_instance_state"
+
 # A `datetime` is also a `date`.
 MOMENTS = real_class(datetime), real_class(date), time
 
@@ -54,6 +65,9 @@ class CachedMethod(Protocol[P, R_co, I_co]):
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> I_co:
         """Removes the result for this object and these arguments."""
 
+    def stop_refreshing(self, *args: Any, **kwargs: Any) -> None:
+        """If the key depends on the object, the arguments begin with it."""
+
 
 class CachedFunction(Protocol[P, R_co, I_co]):
     """A function whose results are cached."""
@@ -64,6 +78,10 @@ class CachedFunction(Protocol[P, R_co, I_co]):
 
     def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> I_co:
         """Removes the result for these arguments, like `Cache.delete`. Through a class, they include `self`."""
+
+    def stop_refreshing(self, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Ends the periodic refreshes for these arguments in this process, until the next call. A running one is
+        still stored."""
 
     @overload
     def __get__(self, instance: None, owner: type, /) -> Self: ...
@@ -91,6 +109,10 @@ class FunctionKeys:
         self._keywords = {it.name for it in parameters if it.kind is it.POSITIONAL_OR_KEYWORD}
         self._defaults = {it.name: it.default for it in parameters if it.default is not it.empty}
 
+    @property
+    def has_key_function(self) -> bool:
+        return self._key is not None
+
     def __getstate__(self) -> tuple[dict[str, Any], str]:
         return vars(self), _sending_script or _script_name("__main__")
 
@@ -99,13 +121,14 @@ class FunctionKeys:
         attributes, _sending_script = state
         vars(self).update(attributes)
 
-    def name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bytes:
+    def name(self, args: tuple[Any, ...], kwargs: dict[str, Any], order: Order | None = None) -> bytes:
+        """Appends to `order`."""
         if self._key:
-            text = describe(self.apply(self._key, args, kwargs))
+            text = describe(self.apply(self._key, args, kwargs), order)
         else:
             if kwargs or self._names is None or len(args) != len(self._names):
                 args = self._arguments(args, kwargs)
-            text = describe(args[0]) if len(args) == 1 else ":".join(map(describe, args))
+            text = describe(args[0], order) if len(args) == 1 else ":".join(_describe_each(args, order))
         return self._prefix + text.encode("utf-8", "surrogatepass")
 
     def accepts(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
@@ -201,13 +224,15 @@ def return_type(function: Callable[..., Any], default: Any) -> Any:
         raise TypeError(f"cannot evaluate the return annotation of {function!r}: {error}") from error
 
 
-def describe(value: Any) -> str:
-    """Returns the text of an argument. Raises `TypeError` if it has none that is stable."""
+def describe(value: Any, order: Order | None = None) -> str:
+    """Returns the text of an argument, and appends to `order`. Raises `TypeError` if it has none that is stable."""
     kind: type = type(value)
     if kind is int:
-        return str(value)
+        return f"{value}"
     if kind is str:
-        return '"' + str.replace(value, "\\", "\\\\").replace('"', '\\"') + '"'
+        return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'  # type: ignore[no-any-return]
+    if kind is dict:
+        return _describe_dict(value, order)
     if isinstance(value, Enum):
         return f"{_module_of(kind)}.{kind.__qualname__}({describe(value.value)})"
     if isinstance(value, str):
@@ -220,18 +245,50 @@ def describe(value: Any) -> str:
     if isinstance(value, PurePath):
         return f"path({describe(str(value))})"
     if kind in (tuple, list):
-        return f"{kind.__name__}({','.join(map(describe, value))})"
+        return f"{kind.__name__}({','.join(_describe_each(value, order))})"
     if kind in (set, frozenset):
         return f"set({','.join(sorted(map(describe, value)))})"
-    if kind is dict:
-        return f"dict({','.join(sorted(f'{describe(name)}={describe(part)}' for name, part in value.items()))})"
     if isinstance(value, tuple) and hasattr(value, "_fields"):
         fields = value._fields
     elif (fields := _fields_of(kind)) is None:
-        return _describe_foreign(value)
+        return _describe_foreign(value, order)
+    for name in getattr(value, "__dict__", ()):
+        if name not in fields:
+            _check_attribute(kind, name)
     # With the names, because factories give classes with different fields the same name.
-    parts = [f"{name}={describe(getattr(value, name))}" for name in fields]
+    parts = []
+    for name in fields:
+        parts.append(f"{name}={describe(getattr(value, name), order)}")
     return f"{_module_of(kind)}.{kind.__qualname__}({','.join(parts)})"
+
+
+def _describe_each(values: Iterable[Any], order: Order | None) -> list[str]:
+    # Here and in `describe`, a comprehension would cost a near hit several percent in Python 3.11.
+    parts = []
+    for value in values:
+        parts.append(describe(value, order))
+    return parts
+
+
+def _describe_dict(value: dict[Any, Any], order: Order | None) -> str:
+    parts = []
+    for name, part in value.items():
+        parts.append(f"{describe(name)}={describe(part, order)}")
+    in_order = sorted(parts)
+    if order is not None:
+        order.append(None if in_order == parts else tuple(map(bisect_left, repeat(in_order), parts)))
+    return f"dict({','.join(in_order)})"
+
+
+@functools.lru_cache(maxsize=1024)
+def _check_attribute(kind: type, name: str) -> None:
+    """Rejects an attribute that is no field, unless it is a cached property, which the fields determine."""
+    declared = type(inspect.getattr_static(kind, name, None))
+    if not (name.startswith(BOOKKEEPING) or (hasattr(declared, "__get__") and declared is not FunctionType)):
+        raise TypeError(
+            f"an argument of type {kind.__qualname__} has no stable key, because its attribute {name} is not a field; "
+            "declare it with `field(init=False)`, or select the arguments with `cached(key=...)`"
+        )
 
 
 def _describe_moment(kind: Any, value: Any) -> str:
@@ -241,7 +298,7 @@ def _describe_moment(kind: Any, value: Any) -> str:
     return f"{kind.__name__}({kind.isoformat(value)}{nanoseconds},{describe(zone)})"
 
 
-def _describe_foreign(value: Any) -> str:
+def _describe_foreign(value: Any, order: Order | None) -> str:
     """For the types of other libraries. Their UUIDs and dates have the keys of the equal standard ones."""
     kind = type(value)
     if isinstance(value, UUID):
@@ -251,8 +308,9 @@ def _describe_foreign(value: Any) -> str:
     if is_model(kind):
         # A function can tell an unset field from one that was set to its default.
         fields = {name: getattr(value, name) for name in kind.model_fields}
-        state = fields, fields.keys() - value.model_fields_set, value.model_extra, value.__pydantic_private__
-        return f"{_module_of(kind)}.{kind.__qualname__}({','.join(map(describe, state))})"
+        parts = [_describe_members(fields, order), describe(fields.keys() - value.model_fields_set)]
+        parts += describe(value.model_extra, order), _describe_members(value.__pydantic_private__, order)
+        return f"{_module_of(kind)}.{kind.__qualname__}({','.join(parts)})"
     # The usual fields of models: addresses and URLs.
     if kind.__module__ == "ipaddress" or (kind.__module__.startswith("pydantic") and hasattr(kind, "unicode_string")):
         return f"{kind.__qualname__}({describe(str(value))})"
@@ -262,10 +320,19 @@ def _describe_foreign(value: Any) -> str:
     )
 
 
+def _describe_members(members: dict[str, Any] | None, order: Order | None) -> str:
+    """Their own order does not count."""
+    text = describe(members and dict(sorted(members.items())), order)
+    if order and members is not None:
+        order.pop()
+    return text
+
+
 @functools.lru_cache
 def _fields_of(kind: type) -> list[str] | None:
-    """Returns the fields of a dataclass, unless its constructor has other parameters, such as an `InitVar`."""
+    """Returns the fields of a dataclass, unless it has other slots, or other parameters, such as an `InitVar`."""
     if not dataclasses.is_dataclass(kind):
         return None
     fields = [field.name for field in dataclasses.fields(kind)]
-    return fields if signature_of(kind).parameters.keys() <= set(fields) else None
+    slots = [name for base in kind.__mro__ for name, it in vars(base).items() if type(it) is MemberDescriptorType]
+    return fields if {*signature_of(kind).parameters, *slots} <= set(fields) else None

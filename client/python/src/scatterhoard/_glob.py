@@ -5,7 +5,8 @@ import re
 
 PART = re.compile(rb"\*+|\[(?:\\.|[^]])*\]?|\\.|.", re.DOTALL)
 CLASS_PART = re.compile(rb"\\(.)|(.)-(.)|(.)", re.DOTALL)
-PREFIX = re.compile(rb"((?:\\.|[^*?[\\])*)\*+", re.DOTALL)
+LITERAL = re.compile(rb"(?:\\.|[^*?[\\])*", re.DOTALL)
+PREFIX = re.compile(LITERAL.pattern + rb"\*+", re.DOTALL)
 
 
 def escape(text: str) -> str:
@@ -14,8 +15,12 @@ def escape(text: str) -> str:
 
 def as_prefix(pattern: bytes) -> bytes | None:
     """Returns the prefix if the pattern matches exactly the keys that start with it."""
-    found = PREFIX.fullmatch(pattern)
-    return re.sub(rb"(?s)\\(.)", rb"\1", found[1]) if found else None
+    return literal_start(pattern) if PREFIX.fullmatch(pattern) else None
+
+
+def literal_start(pattern: bytes) -> bytes:
+    """Returns the bytes with which each matching key starts."""
+    return re.sub(rb"(?s)\\(.)", rb"\1", next(LITERAL.finditer(pattern))[0])
 
 
 def matches(pattern: bytes, name: bytes) -> bool:

@@ -1,8 +1,9 @@
 """The near cache of one cache: stored bytes, and the proofs that they are fresh. Time is an argument.
 
 The channel reports replies and pushes in the order in which they arrive. An entry is bound to the proof that the last
-probe gave for its slot. Only a probe with the same generation and term extends that proof, so an entry is never served
-later than the bound after its read, unless its leader has confirmed that all changes were pushed.
+probe gave for its slot. The near caches of a connection share these proofs. Only a probe with the same generation and
+term extends a proof, so an entry is never served later than the bound after its read, unless its leader has confirmed
+that all changes were pushed.
 
 `get` takes no lock, so it is also safe in a forked process. There the inherited proofs simply expire.
 """
@@ -12,7 +13,7 @@ import threading
 import weakref
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from ._clock import monotonic
 from ._keys import slot_of
@@ -33,7 +34,47 @@ class Proof:
     last_slot: int
     leadership: tuple[int, int]
     """Generation and term."""
-    until: float = 0.0
+    sent_at: float = -math.inf
+    """The time of its last probe."""
+
+
+class Proofs:
+    """Those of one connection. Only the caller whose turn it is changes them."""
+
+    def __init__(self) -> None:
+        self.probed_at = -math.inf
+        self._proofs: list[Proof] = []
+
+    def find(self, slot: int) -> Proof | None:
+        """Without one, the next read is sent with a probe."""
+        for proof in self._proofs:
+            if proof.first_slot <= slot <= proof.last_slot:
+                return proof
+        self.probed_at = -math.inf
+        return None
+
+    def extend(self, claims: Iterable[Sequence[int]], sent: float) -> None:
+        """Processes the reply to a probe. Partitions that it leaves out keep their proofs, which expire."""
+        known = {(proof.first_slot, proof.last_slot, proof.leadership): proof for proof in self._proofs}
+        for first, last, generation, term, *_ in claims:
+            proof = known.get((first, last, (generation, term))) or self._replace(first, last, (generation, term))
+            proof.sent_at = sent
+        self.probed_at = sent
+
+    def reset(self) -> None:
+        for proof in self._proofs:
+            proof.sent_at = -math.inf
+        self._proofs, self.probed_at = [], -math.inf
+
+    def _replace(self, first: int, last: int, leadership: tuple[int, int]) -> Proof:
+        kept = [Proof(first, last, leadership)]
+        for proof in self._proofs:
+            if proof.last_slot < first or last < proof.first_slot:
+                kept.append(proof)
+            else:
+                proof.sent_at = -math.inf
+        self._proofs = kept
+        return kept[0]
 
 
 @dataclass(slots=True)
@@ -55,15 +96,13 @@ class NearCache:
         self.probe_interval = max_staleness / PROBES_PER_BOUND
         self.is_used = False
         """True after a hit since the last probe."""
-        self._probed_at = -math.inf
         self._max_staleness = max_staleness
         self._stats = stats
         # A signal handler may call `distrust`.
         self._lock = threading.RLock()
         self._entries: OrderedDict[bytes, Entry] = OrderedDict()
-        self._proofs: list[Proof] = []
-        # Proofs that end by this time are from probes before the last `distrust`.
-        self._distrusted_until = 0.0
+        self._proofs = Proofs()
+        self._distrusted_at = -math.inf
         self._served: list[bytes] = []
 
     def __len__(self) -> int:
@@ -74,8 +113,8 @@ class NearCache:
         # The proof comes first: another thread may remove the entry and then extend its proof.
         if (
             entry is None
-            or (until := entry.proof.until) <= now
-            or until <= self._distrusted_until
+            or (sent_at := entry.proof.sent_at) + self._max_staleness <= now
+            or sent_at <= self._distrusted_at
             or now >= entry.expires
         ):
             return None
@@ -89,22 +128,26 @@ class NearCache:
         slot, size = slot_of(name), ENTRY_BYTES + len(name) + len(stored or b"")
         with self._lock:
             self._remove(name)
-            if size > self.bytes_max:
-                return
-            for proof in self._proofs:
-                if proof.first_slot <= slot <= proof.last_slot:
-                    self._make_room(size)
-                    self._entries[name] = Entry(stored, proof, expires, size, is_stale)
-                    self.size += size
-                    return
-            self._probed_at = -math.inf
+            if size <= self.bytes_max and (proof := self._proofs.find(slot)):
+                self._make_room(size)
+                self._entries[name] = Entry(stored, proof, expires, size, is_stale)
+                self.size += size
+
+    def is_fresh_after(self, name: bytes, time: float) -> bool:
+        entry = self._entries.get(name)
+        return entry is not None and entry.expires > time
+
+    def trusts(self, probe_sent: float) -> bool:
+        return probe_sent > self._distrusted_at
 
     def lacks_proof(self, now: float) -> bool:
         """Returns true if a read should be sent with a probe."""
-        return now > self._probed_at + 2 * self.probe_interval
+        probed_at = self._proofs.probed_at
+        return now > probed_at + 2 * self.probe_interval or probed_at <= self._distrusted_at
 
     def time_to_probe(self, now: float) -> float:
-        return self._probed_at + self.probe_interval - now if self.is_used else self.probe_interval
+        probed_at = self._proofs.probed_at
+        return probed_at + self.probe_interval - now if self.trusts(probed_at) else 0
 
     def remove(self, names: Iterable[bytes]) -> None:
         with self._lock:
@@ -114,52 +157,26 @@ class NearCache:
     def clear(self) -> None:
         """Removes all entries. Later reads still follow the last probe."""
         with self._lock:
-            self._clear([replace(proof) for proof in self._proofs])
+            entries, self._entries, self.size = self._entries, OrderedDict(), 0
+        for entry in entries.values():
+            entry.expires = 0.0
 
-    def reset(self) -> None:
-        """Removes all entries and proofs, because their connection has ended."""
+    def follow(self, proofs: Proofs) -> None:
+        """Starts empty, with the proofs of a connection."""
         with self._lock:
-            self._clear([])
-            self.is_used = False
+            self._proofs, self.is_used = proofs, False
+            self.clear()
 
     def distrust(self, now: float) -> None:
         """Serves nothing until a later probe is answered: keys have changed that only the cluster knows."""
         with self._lock:
-            self._probed_at = -math.inf
-            if now + self._max_staleness > self._distrusted_until:
-                self._distrusted_until = now + self._max_staleness
-
-    def prove(self, claims: Iterable[Sequence[int]], sent: float) -> None:
-        """Processes the reply to a probe. Partitions that it leaves out keep their proofs, which expire."""
-        with self._lock:
-            known = {(proof.first_slot, proof.last_slot, proof.leadership): proof for proof in self._proofs}
-            for first, last, generation, term, *_ in claims:
-                proof = known.get((first, last, (generation, term))) or self._replace(first, last, (generation, term))
-                proof.until = sent + self._max_staleness
-            if sent + self._max_staleness > self._distrusted_until:
-                self._probed_at, self.is_used = sent, False
+            self._distrusted_at = max(now, self._distrusted_at)
 
     def take_served(self, probe_sent: float) -> list[bytes]:
         """Returns the keys to report. Only those that this probe has proven: a report to a partition without a leader
         would delay the connection."""
         served, self._served = self._served, []
-        until = probe_sent + self._max_staleness
-        return [name for name in served if (entry := self._entries.get(name)) and entry.proof.until >= until]
-
-    def _replace(self, first: int, last: int, leadership: tuple[int, int]) -> Proof:
-        kept = [Proof(first, last, leadership)]
-        for proof in self._proofs:
-            if proof.last_slot < first or last < proof.first_slot:
-                kept.append(proof)
-            else:
-                proof.until = 0.0
-        self._proofs = kept
-        return kept[0]
-
-    def _clear(self, proofs: list[Proof]) -> None:
-        for proof in self._proofs:
-            proof.until = 0.0
-        self._proofs, self._entries, self.size = proofs, OrderedDict(), 0
+        return [name for name in served if (entry := self._entries.get(name)) and entry.proof.sent_at >= probe_sent]
 
     def _remove(self, name: bytes) -> None:
         if entry := self._entries.pop(name, None):

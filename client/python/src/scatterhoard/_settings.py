@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias, TypedDict, get_args
 
 from ._address import Address
 from ._codec import CodecName, CustomCodec
-from ._values.format import Compression, is_marker, stamped
+from ._values.format import Compression, is_absence, is_marker, stamped
 
 if TYPE_CHECKING:
     from ._telemetry import Spans
@@ -93,6 +93,8 @@ class Route:
     timeout: float
     is_tracked: bool
     prefers_leader: bool = False
+    connect_timeout: float | None = None
+    """None: `timeout`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,9 +114,10 @@ class Lifetime:
         """Returns the value and the options for `HOARD.SET` and `HOARD.FILL`. None is a missing value."""
         # One random number for both deadlines keeps their ratio.
         factor = 1 - self.jitter * random.random()
-        if stored is None:
+        if stored is None or is_absence(stored):
             seconds = self.not_found_ttl or min(NOT_FOUND_SECONDS, self.ttl or math.inf)
-            arguments = [b"", b"NEGATIVE", b"PX", milliseconds(min(seconds * factor, self.period or math.inf))]
+            arguments = [stored] if stored else [b"", b"NEGATIVE"]
+            arguments += b"PX", milliseconds(min(seconds * factor, self.period or math.inf))
         else:
             arguments = [stored]
             if self.ttl is not None:
@@ -129,11 +132,22 @@ class Lifetime:
 
 
 class Settings:
-    def __init__(self, urls: str | Sequence[str], name: str, options: Options) -> None:
+    # These are not options of `Cache`.
+    waits_for_restart = True
+    """False: a call fails as soon as no address accepts a connection."""
+    skips_uncommitted = True
+    """False: loaders decide themselves if their transaction lets a result be cached."""
+    patience: float | None = None
+    """The time after which calls without a loader fail, if that is no multiple of `timeout`."""
+    connect_timeout: float | None = None
+    label: str | None = None
+    """Replaces the name in metrics and spans."""
+
+    def __init__(self, urls: str | Sequence[str], name: str, options: Options, label: str | None = None) -> None:
         check_options(options, ["type", *Options.__annotations__])
         if not name or ":" in name:
             raise ValueError(f"the name of a cache must not be empty or contain ':', but is {name!r}")
-        self.name = name
+        self.name, self.label = name, label
         self.prefix = name.encode() + b":"
         self.addresses = [Address.parse(url) for url in ([urls] if isinstance(urls, str) else urls)]
         if len({address.database for address in self.addresses}) != 1:
@@ -152,8 +166,6 @@ class Settings:
         self.lease = _seconds("lease", options.get("lease", 12))
         self.timeout = _seconds("timeout", options.get("timeout", 1))
         self.prefer_leader = _flag("prefer_leader", options.get("prefer_leader", False))
-        self.waits_for_restart = True
-        """False: a call fails as soon as no address accepts a connection."""
         self.degraded_loads_max = _count("degraded_loads_max", options.get("degraded_loads_max", 16), 1)
         self.pending_max = _count("pending_invalidations_max", options.get("pending_invalidations_max", 1 << 16), 0)
         self.extra_rows = _flag("extra_rows", options.get("extra_rows", False))
@@ -168,7 +180,8 @@ class Settings:
             # Also for metrics, so that a missing package fails the constructor.
             from . import _telemetry
 
-            self.spans = _telemetry.Spans({"scatterhoard.cache": name}, has_keys=self.span_keys) if has_spans else None
+            attributes = {"scatterhoard.cache": label or name}
+            self.spans = _telemetry.Spans(attributes, has_keys=self.span_keys) if has_spans else None
         self._default = Lifetime(
             ttl=_deadline("ttl", options.get("ttl", 600), None),
             soft_ttl=_deadline("soft_ttl", options.get("soft_ttl"), None),

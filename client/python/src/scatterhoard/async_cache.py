@@ -7,14 +7,14 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from typing import Any, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, overload
 
 from ._base import BaseCache, Batch, Decoration, FunctionTags, K, V, decorate_now_or_later, load_one
-from ._codec import Codec, CodecName, CustomCodec
-from ._functions import CachedFunction
+from ._codec import Codec, CodecName, CustomCodec, ordered
+from ._functions import CachedFunction, Order
 from ._keys import Key, encode_key
 from ._loading import Core
 from ._loading.refresh import Refresh
 from ._loading.verify import chance
 from ._runtime.tasks import Tasks, run
-from ._settings import Options, Tags, Ttl, encode_tags
+from ._settings import Options, Seconds, Tags, Ttl, encode_tags
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -77,9 +77,9 @@ class AsyncCache(BaseCache[V]):
         self, key: Key, refresh: Refresh, loader: Callable[[], Awaitable[R]], *, ttl: Ttl = ..., tags: Tags = ()
     ) -> R:
         name, core = self._prefix + encode_key(key), self._core()
-        lifetime = self._register(core, name, refresh, loader, ttl, tags)
-        value: R = core.get_near(name, self._codec)
+        value: R = self._get_near_within(core, name, refresh)
         if value is ...:
+            lifetime = self._settings.refreshed_lifetime(refresh.every, ttl, tags)
             value = (await self._run(core.get_or_load([name], load_one(loader), self._codec, lifetime)))[name]
         elif self._verify and chance() < self._verify:
             core.verify_near([name], load_one(loader), self._codec)
@@ -138,6 +138,7 @@ class AsyncCache(BaseCache[V]):
         *,
         ttl: Ttl = ...,
         soft_ttl: Ttl = ...,
+        refresh: Seconds | Refresh | None = None,
         tags: FunctionTags = (),
         key: Callable[..., object] | None = None,
         name: str | None = None,
@@ -152,6 +153,7 @@ class AsyncCache(BaseCache[V]):
         *,
         ttl: Ttl = ...,
         soft_ttl: Ttl = ...,
+        refresh: Seconds | Refresh | None = None,
         tags: FunctionTags = (),
         key: Callable[..., object] | None = None,
         name: str | None = None,
@@ -162,19 +164,34 @@ class AsyncCache(BaseCache[V]):
             if not any(map(inspect.iscoroutinefunction, (function, inspect.unwrap(function)))):
                 raise TypeError(f"{function!r} is not async; use Cache")
             decoration = Decoration(
-                self, function, name=name, key=key, value_type=type, codec=codec, ttl=ttl, soft_ttl=soft_ttl, tags=tags
+                self,
+                function,
+                name=name,
+                key=key,
+                value_type=type,
+                codec=codec,
+                ttl=ttl,
+                soft_ttl=soft_ttl,
+                tags=tags,
+                refresh=refresh,
             )
-            name_of = decoration.keys.name
+            name_of, is_refreshed = decoration.keys.name, refresh is not None
 
             @functools.wraps(function)
             async def call(*args: Any, **kwargs: Any) -> Any:
-                name, codec = name_of(args, kwargs), decoration.codec or decoration.create_codec()
+                order: Order = []
+                name, codec = name_of(args, kwargs, order), decoration.codec or decoration.create_codec()
                 if codec is None:
                     return await function(*args, **kwargs)
+                if order and any(order):
+                    codec = ordered(codec, *order)
+                if is_refreshed:
+                    decoration.keep_refreshing(self._core(), name, codec, args, kwargs)
                 value = self._get_near(name, codec)
                 if value is ...:
                     load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
-                    return (await self._run(self._core().get_or_load([name], load, codec, lifetime)))[name]
+                    work = self._core().get_or_load([name], load, codec, lifetime, is_apart=is_refreshed)
+                    return (await self._run(work))[name]
                 if self._verify and chance() < self._verify:
                     self._core().verify_near([name], decoration.loader(args, kwargs), codec)
                 return value

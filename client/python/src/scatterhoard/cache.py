@@ -7,15 +7,15 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
 from ._base import BaseCache, Batch, Decoration, FunctionTags, K, V, decorate_now_or_later, load_one
-from ._codec import CodecName, CustomCodec
-from ._functions import CachedFunction
+from ._codec import CodecName, CustomCodec, ordered
+from ._functions import CachedFunction, Order
 from ._keys import Key, encode_key
 from ._loading import Core
 from ._loading.refresh import Refresh
 from ._loading.verify import chance
 from ._near import Bypass
 from ._runtime.threads import Threads, depth, run
-from ._settings import Options, Tags, Ttl, encode_tags
+from ._settings import Options, Seconds, Tags, Ttl, encode_tags
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -39,8 +39,8 @@ class Cache(BaseCache[V]):
     - All but plain data need their exact type. `Any`, `Self`, a base class or a union of dataclasses is not enough.
     - A value keeps its time zone, its enums, a `Counter` or `defaultdict`, and the fields that `__post_init__` or a
       validator has set; these still run at each read.
-    - There are two conversions: tuples become lists unless the type says otherwise, also in the call that loads. Fixed
-      time zones of other libraries become a `datetime.timezone`.
+    - There is one conversion, also in the call that loads: fixed time zones of other libraries become a
+      `datetime.timezone`.
     - A dataclass or model with `__post_init__` or validators is stored twice, so it is larger and slower to read. A
       read is a miss if a field has another type in the reading program, or if that code adds or drops nested objects
       of such classes. Other values are decoded as the type that the reading program declares.
@@ -92,7 +92,8 @@ class Cache(BaseCache[V]):
         process, and is not stored. None is stored for `not_found_ttl`. If the cluster is unavailable, the result is
         not stored, and `Overloaded` is raised if too many loaders are running. If a loader asks for its own key, the
         inner loader runs at once, and its result is not stored. A result that the codec cannot restore is returned,
-        with a warning in the log. So is that of a key above 448 KiB; use a hash instead.
+        with a warning in the log. So is that of a key above 448 KiB; use a hash instead. A result is not stored either
+        if its loader has queried a transaction of Django that has uncommitted writes.
 
         A `gevent.Timeout` or the exception of a signal handler reaches only its caller, and a waiting caller loads
         instead. A slow signal handler that has interrupted a call can delay or fail the calls of other threads.
@@ -126,19 +127,16 @@ class Cache(BaseCache[V]):
     def get_or_load_refreshed(
         self, key: Key, refresh: Refresh, loader: Callable[[], R], *, ttl: Ttl = ..., tags: Tags = ()
     ) -> R:
-        """Like `get_or_load`, and from now on reloads the key once per period, as long as this process reads it. One
-        process of the cluster does so. While the key is registered, refreshes keep the loader and the period of the
-        first call.
+        """Like `get_or_load`, but the first read after each period reloads the key, in one process of the cluster.
+        Without `ttl`, the time to live is at least two periods. For a value from `set`, the period begins at its first
+        read by this method, and it then has these tags.
 
-        Refreshes run in the background, with the context variables of that call, and the values that its local
-        variables and those of its loop had. Objects are not copied, and the loader must use none that ends with its
-        caller. A failed refresh is logged, and repeated in the next period. Without `ttl`, the time to live is at least
-        two periods.
+        For reloads that no caller waits for, use `cached(refresh=...)`.
         """
         name, core = self._prefix + encode_key(key), self._core()
-        lifetime = self._register(core, name, refresh, loader, ttl, tags)
-        value: R = core.get_near(name, self._codec)
+        value: R = self._get_near_within(core, name, refresh)
         if value is ...:
+            lifetime = self._settings.refreshed_lifetime(refresh.every, ttl, tags)
             value = run(core.get_or_load([name], load_one(loader), self._codec, lifetime))[name]
         elif self._verify and chance() < self._verify:
             core.verify_near([name], load_one(loader), self._codec)
@@ -211,6 +209,7 @@ class Cache(BaseCache[V]):
         *,
         ttl: Ttl = ...,
         soft_ttl: Ttl = ...,
+        refresh: Seconds | Refresh | None = None,
         tags: FunctionTags = (),
         key: Callable[..., object] | None = None,
         name: str | None = None,
@@ -225,6 +224,7 @@ class Cache(BaseCache[V]):
         *,
         ttl: Ttl = ...,
         soft_ttl: Ttl = ...,
+        refresh: Seconds | Refresh | None = None,
         tags: FunctionTags = (),
         key: Callable[..., object] | None = None,
         name: str | None = None,
@@ -239,32 +239,52 @@ class Cache(BaseCache[V]):
 
         The arguments in a key may be plain data, sets, dates, decimals, paths, UUIDs, enums, dataclasses and pydantic
         models. Subclasses of dates and UUIDs count as the standard types. Others raise `TypeError`, including `cls`,
-        the `self` of an ordinary class, and subclasses of dict.
+        the `self` of an ordinary class, subclasses of dict, and dataclasses with an attribute that is neither a field
+        nor a cached property. Dicts that differ only in their order share a key, but never a result.
+
+        With `refresh`, one process of the cluster reloads each result once per period, as long as it is read. All
+        loads run in another thread or task, also the first. They have the context variables of their call, which for
+        a refresh is the first one, and deep copies of the arguments that form the key. A failed refresh is logged, and
+        repeated in the next period. Without `ttl`, the time to live is at least two periods.
 
         For a method, `shop.price.invalidate("USD")` and `Shop.price.invalidate(shop, "USD")` are equal. Use the second
         form if another decorator wraps the method and the key depends on `self`: the first then raises `TypeError`.
 
-        A loader in the background gets the original arguments with `key`, or after a cancellation. Do not change them
-        after the call.
+        Any other loader in the background gets the original arguments with `key`, or after a cancellation. Do not change
+        them after the call.
         """
 
         def decorate(function: Callable[P, R]) -> CachedFunction[P, R, bool]:
             if inspect.iscoroutinefunction(function):
                 raise TypeError(f"{function!r} is async; use AsyncCache")
             decoration = Decoration(
-                self, function, name=name, key=key, value_type=type, codec=codec, ttl=ttl, soft_ttl=soft_ttl, tags=tags
+                self,
+                function,
+                name=name,
+                key=key,
+                value_type=type,
+                codec=codec,
+                ttl=ttl,
+                soft_ttl=soft_ttl,
+                tags=tags,
+                refresh=refresh,
             )
-            name_of = decoration.keys.name
+            name_of, is_refreshed = decoration.keys.name, refresh is not None
 
             @functools.wraps(function)
             def call(*args: Any, **kwargs: Any) -> Any:
-                name, codec = name_of(args, kwargs), decoration.codec or decoration.create_codec()
+                order: Order = []
+                name, codec = name_of(args, kwargs, order), decoration.codec or decoration.create_codec()
                 if codec is None:
                     return function(*args, **kwargs)
+                if order and any(order):
+                    codec = ordered(codec, *order)
+                if is_refreshed:
+                    decoration.keep_refreshing(self._core(), name, codec, args, kwargs)
                 value = self._last_core.get_near(name, codec)
                 if value is ...:
                     load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
-                    return (run(self._core().get_or_load([name], load, codec, lifetime)))[name]
+                    return run(self._core().get_or_load([name], load, codec, lifetime, is_apart=is_refreshed))[name]
                 if self._verify and chance() < self._verify:
                     self._core().verify_near([name], decoration.loader(args, kwargs), codec)
                 return value

@@ -3,8 +3,8 @@
     CACHES = {"default": {"BACKEND": "scatterhoard.django.ScatterhoardCache", "LOCATION": "redis://localhost:6379/1"}}
 
 `LOCATION` may be a list, or have several URLs with commas between them. `OPTIONS` are those of `Cache` except `ttl`
-and `type`; its `name`, by default "django"; `IGNORE_EXCEPTIONS`; and `bypass_after_write`, with which
-`get_or_set` does not use the cache in a transaction that has written.
+and `type`; its `name`, by default "django"; and from django-redis `IGNORE_EXCEPTIONS`, `SOCKET_TIMEOUT`,
+`SOCKET_CONNECT_TIMEOUT` and the default `CLIENT_CLASS`.
 """
 
 import asyncio
@@ -17,8 +17,10 @@ from concurrent.futures import Future
 from datetime import datetime, timedelta
 from typing import Any, TypeVar, cast
 
+import redis
 from asgiref.sync import sync_to_async
 from django.conf import settings
+from django.core.cache import DEFAULT_CACHE_ALIAS, caches
 from django.core.cache.backends.base import DEFAULT_TIMEOUT, BaseCache
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
@@ -27,8 +29,9 @@ from ._base import load_one
 from ._codec import Codec
 from ._connection.cluster import marker_of
 from ._connection.scripts import INCREMENT
+from ._django.client import OPTIONS as CLIENT_OPTIONS
+from ._django.client import Client
 from ._django.lock import Lock
-from ._django.observers import is_writing, observe_writes
 from ._django.rows import ModelRow as ModelRow
 from ._django.writes import AsyncWrites as AsyncWrites
 from ._django.writes import Writes as Writes
@@ -36,11 +39,11 @@ from ._glob import escape
 from ._interruption import interruption
 from ._keys import encode_key
 from ._loading import Core
+from ._loading.background import observe_transactions
 from ._loading.verify import chance
 from ._resp import Command, Reply
-from ._runtime import Loader
 from ._runtime.threads import caller, run
-from ._settings import Lifetime, Options, _flag, check_options, milliseconds
+from ._settings import Lifetime, Options, Tags, check_options, encode_tags, milliseconds
 from ._stats import Stats
 from .cache import Cache
 from .errors import Error, PermissionDenied, Refused, Unavailable
@@ -49,7 +52,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T")
 
 INTEGER = re.compile(rb"-?[0-9]{1,19}")
-OPTIONS = ["name", *(it for it in Options.__annotations__ if it != "ttl"), "bypass_after_write", "IGNORE_EXCEPTIONS"]
+OPTIONS = ["name", *(it for it in Options.__annotations__ if it != "ttl"), "IGNORE_EXCEPTIONS", *CLIENT_OPTIONS]
 # Apps that need the writes of other workers at once, with the setting that names their cache.
 STRICT_APPS = {"cachalot": "CACHALOT_CACHE", "django_ratelimit": "RATELIMIT_USE_CACHE", "axes": "AXES_CACHE"}
 
@@ -88,13 +91,39 @@ def _if_ignored(result: Callable[[], Any]) -> Callable[[F], F]:
     return decorate
 
 
-async def _load_committed(load: Loader, uncommitted: dict[bytes, Any], names: list[bytes]) -> dict[bytes, Any]:
-    """The loader itself may write, as `get_or_create` does. Then only its caller gets the result."""
-    values = await load(names)
-    if is_writing():
-        uncommitted |= values
-        return {}
-    return values
+class SiteCache(Cache[Any]):
+    def __init__(self, urls: Sequence[str], options: dict[str, Any], client: Client, label: str | None) -> None:
+        self._label, self._client = label, client
+        super().__init__(urls, **options)
+
+    def _attach(self) -> None:
+        own, seconds = self._settings, self._client.socket_timeout
+        # Otherwise each call of a request would block its worker for seconds.
+        own.waits_for_restart = False
+        own.patience, own.connect_timeout = seconds, self._client.connect_timeout
+        own.timeout = min(own.timeout, seconds or own.timeout)
+        super()._attach()
+
+
+def get_redis_connection(alias: str = DEFAULT_CACHE_ALIAS, write: bool = True) -> redis.Redis:
+    """Returns a client of redis-py for the first URL of a cache, like the function of django-redis."""
+    return cast(ScatterhoardCache, caches[alias]).client.get_client(write)
+
+
+def _label_of(location: str | Sequence[str], params: dict[str, Any]) -> str | None:
+    """Distinguishes the aliases without a `name` in metrics and spans. Django tells a backend only its settings."""
+    options = params.get("OPTIONS", {})
+    if "name" in options or not (settings.configured and (options.get("metrics") or options.get("spans"))):
+        return None
+    for alias, given in settings.CACHES.items():
+        if given == {**params, "BACKEND": given.get("BACKEND"), "LOCATION": location}:
+            return None if alias == DEFAULT_CACHE_ALIAS else f"django:{alias}"
+    return None
+
+
+def _given(**options: Any) -> dict[str, Any]:
+    """Leaves out the defaults, so that a subclass can keep the signatures of Django."""
+    return {name: it for name, it in options.items() if it}
 
 
 def _strict_users(params: dict[str, Any]) -> list[str]:
@@ -128,21 +157,20 @@ class ScatterhoardCache(BaseCache):
         options.pop("CULL_FREQUENCY", None)
         site_ignores_errors = settings.configured and getattr(settings, "DJANGO_REDIS_IGNORE_EXCEPTIONS", False)
         self._ignores_errors = options.pop("IGNORE_EXCEPTIONS", site_ignores_errors)
-        bypasses = options.pop("bypass_after_write", False)
         if "ttl" in options:
             raise ImproperlyConfigured("use TIMEOUT in place of the option ttl")
-        identity = repr((urls, sorted(options.items())))
+        label = _label_of(location, params)
+        identity = repr((urls, sorted(options.items()), label))
         try:
             check_options(options, OPTIONS)
-            self._bypasses_after_write = _flag("bypass_after_write", bypasses)
-            self._cache = _caches.get(identity) or _caches.setdefault(identity, Cache(urls, **options))
+            self.client = Client.from_options(urls[0] if urls else "", options)
+            cache = _caches.get(identity) or SiteCache(urls, options, self.client, label)
+            self._cache = _caches.setdefault(identity, cache)
         except (TypeError, ValueError) as error:
             raise ImproperlyConfigured(f"invalid settings of a Scatterhoard cache: {error}") from error
         self._codec = CounterCodec(options["codec"], compression=self._cache._settings.compression)
-        # Otherwise each call of a request would block its worker for seconds.
-        self._cache._settings.waits_for_restart = False
-        if self._bypasses_after_write:
-            observe_writes()
+        # Before the first load, so that it knows if its transaction has written.
+        observe_transactions()
         reverse = params.get("REVERSE_KEY_FUNCTION")
         self._reverse_key = import_string(reverse) if isinstance(reverse, str) else reverse
         for user in _strict_users(params) if options.get("near_bytes") else ():
@@ -160,38 +188,69 @@ class ScatterhoardCache(BaseCache):
         values |= self._fetch([name for name in names if name not in values])
         return {key: values[name] for name, key in names.items() if name in values}
 
-    def get_or_set(self, key: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
-        """Of all concurrent callers in all processes, one calls `default`. It also works while the cluster is down."""
-        name, lifetime = self._name(key, version), self._lifetime(timeout)
-        if self._bypasses_after_write and is_writing():
-            return default() if callable(default) else default
+    def get_or_set(
+        self, key: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Tags = ()
+    ) -> Any:
+        """Of all concurrent callers in all processes, one calls `default`. It also works while the cluster is down.
+        A result is not stored if it has queried a transaction that has uncommitted writes."""
+        name, lifetime = self._name(key, version), self._lifetime(timeout, tags)
         if lifetime is None:
             return super().get_or_set(key, default, timeout, version)
         value = self._cache._last_core.get_near(name, self._codec)
         if value is ...:
             load = load_one(default if callable(default) else lambda: default)
-            uncommitted: dict[bytes, Any] = {}
-            if self._bypasses_after_write:
-                load = functools.partial(_load_committed, load, uncommitted)
             # A constant is a first value, and no source.
             work = self._core.get_or_load(
                 [name], load, self._codec, lifetime, prefers_stored=True, is_verifiable=callable(default)
             )
-            return (run(work) | uncommitted)[name]
+            return run(work)[name]
         if self._cache._verify and callable(default) and chance() < self._cache._verify:
             self._core.verify_near([name], load_one(default), self._codec)
         return value
 
     # `Any`, here and below, lets a subclass keep the signatures of Django, which return None.
-    def set(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
-        """Returns true if the value is stored, or if a timeout of 0 has removed one."""
+    def set(
+        self,
+        key: Any,
+        value: Any,
+        timeout: Any = DEFAULT_TIMEOUT,
+        version: int | None = None,
+        *,
+        nx: bool = False,
+        xx: bool = False,
+        tags: Tags = (),
+    ) -> Any:
+        """Returns true if the value is stored, or if a timeout of 0 has removed one. With `nx` the key must be missing,
+        and with `xx` it must exist."""
+        if nx and xx:
+            raise ValueError("pass only one of nx and xx")
+        if nx:
+            return self.add(key, value, timeout, version, **_given(tags=tags))
         if self._lifetime(timeout) is None:
             return self.delete(key, version)
-        return None if self.set_many({key: value}, timeout, version) else True
+        if xx and (lifetime := self._lifetime(timeout, tags)):
+            return self._replace(self._name(key, version), value, lifetime)
+        return None if self.set_many({key: value}, timeout, version, **_given(tags=tags)) else True
 
-    def set_many(self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> list[Any]:
+    def _replace(self, name: bytes, value: Any, lifetime: Lifetime) -> bool:
+        values = self._core.process.encode_written({name: value}, self._codec)
+        try:
+            if values.rejected:
+                run(self._core.store(values, lifetime))
+                return False
+            # The marker of a slow load satisfies `XX`, but is no value.
+            command = b"HOARD.SET", name, *lifetime.arguments(values.stored[name]), b"XX"
+            return self._lives_ms(name) != 0 and bool(self._write(name, command))
+        except Error as error:
+            self._raise_unless_ignored(error)
+            self._core.cluster.delete_later([name])
+            return False
+
+    def set_many(
+        self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Tags = ()
+    ) -> list[Any]:
         """Returns the keys that may not be stored."""
-        keys, lifetime = {self._name(key, version): key for key in data}, self._lifetime(timeout)
+        keys, lifetime = {self._name(key, version): key for key in data}, self._lifetime(timeout, tags)
         try:
             if lifetime is None:
                 run(self._core.delete(list(keys)))
@@ -206,8 +265,10 @@ class ScatterhoardCache(BaseCache):
         return [keys[name] for name in values.rejected]
 
     @_if_ignored(bool)
-    def add(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
-        name, lifetime = self._name(key, version), self._lifetime(timeout)
+    def add(
+        self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Tags = ()
+    ) -> bool:
+        name, lifetime = self._name(key, version), self._lifetime(timeout, tags)
         if lifetime is None:
             return self._lives_ms(name) == 0
         values = self._core.process.encode_written({name: value}, self._codec)
@@ -259,14 +320,14 @@ class ScatterhoardCache(BaseCache):
                 raise TypeError(f"the value of {key!r} and the delta must be integers of 64 bits") from error
             return None
 
-    def incr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
-        """Keeps the time to live."""
+    def incr_version(self, key: Any, delta: int = 1, version: int | None = None, *, tags: Tags = ()) -> int:
+        """Keeps the time to live. Like `set`, it gives the value these tags."""
         version = self.version if version is None else version
         try:
             value, lives_ms = self.get(key, ..., version), self.pttl(key, version)
             if value is ... or lives_ms == 0:
                 raise ValueError(f"Key '{key}' not found")
-            self.set(key, value, lives_ms and lives_ms / 1000, version + delta)
+            self.set(key, value, lives_ms and lives_ms / 1000, version + delta, **_given(tags=tags))
             self.delete(key, version)
         except BaseException as error:
             if interruption(error) is not None:
@@ -288,10 +349,20 @@ class ScatterhoardCache(BaseCache):
         """Removes the keys of all backends with this `name`, and no others."""
         self._cache.clear()
 
+    @_if_ignored(lambda: None)
+    def invalidate_tag(self, *tags: str | bytes) -> None:
+        """Like `delete`, for the values with one of these tags in all caches of the database."""
+        self._cache.invalidate_tag(*tags)
+
     def stats(self) -> Stats:
         return self._cache.stats()
 
     # The extensions of django-redis.
+
+    @property
+    def _client(self) -> redis.Redis:
+        """django-rq uses this if django-redis is not installed."""
+        return self.client.get_client()
 
     def lock(
         self,
@@ -372,31 +443,49 @@ class ScatterhoardCache(BaseCache):
         return await sync_to_async(self.get_many)(keys, version)
 
     async def aget_or_set(
-        self, key: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+        self, key: Any, default: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Tags = ()
     ) -> Any:
-        return await sync_to_async(self.get_or_set)(key, default, timeout, version)
+        return await sync_to_async(self.get_or_set)(key, default, timeout, version, **_given(tags=tags))
+
+    async def aadd(
+        self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Tags = ()
+    ) -> bool:
+        return await sync_to_async(self.add)(key, value, timeout, version, **_given(tags=tags))
 
     async def aincr(self, key: Any, delta: int = 1, version: int | None = None, **options: bool) -> int:
         return await sync_to_async(self.incr)(key, delta, version, **options)
 
     # The following may remove or replace a value, so a cancellation must not leave the old one.
 
-    async def aset(self, key: Any, value: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> Any:
-        return await self._change(lambda: self.set(key, value, timeout, version), self._removals([key], version))
+    async def aset(
+        self,
+        key: Any,
+        value: Any,
+        timeout: Any = DEFAULT_TIMEOUT,
+        version: int | None = None,
+        *,
+        nx: bool = False,
+        xx: bool = False,
+        tags: Tags = (),
+    ) -> Any:
+        change = functools.partial(self.set, key, value, timeout, version, **_given(nx=nx, xx=xx, tags=tags))
+        # With `nx`, the present value belongs to another caller.
+        return await self._change(change, self._removals([] if nx else [key], version))
 
     async def aset_many(
-        self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None
+        self, data: dict[Any, Any], timeout: Any = DEFAULT_TIMEOUT, version: int | None = None, *, tags: Tags = ()
     ) -> list[Any]:
-        return await self._change(lambda: self.set_many(data, timeout, version), self._removals(data, version))
+        change = functools.partial(self.set_many, data, timeout, version, **_given(tags=tags))
+        return await self._change(change, self._removals(data, version))
 
     async def atouch(self, key: Any, timeout: Any = DEFAULT_TIMEOUT, version: int | None = None) -> bool:
         removed = [key] if self._lifetime(timeout) is None else []
         return await self._change(lambda: self.touch(key, timeout, version), self._removals(removed, version))
 
-    async def aincr_version(self, key: Any, delta: int = 1, version: int | None = None) -> int:
+    async def aincr_version(self, key: Any, delta: int = 1, version: int | None = None, *, tags: Tags = ()) -> int:
         old = self.version if version is None else version
         removals = self._removals([key], old, old + delta)
-        return await self._change(lambda: self.incr_version(key, delta, version), removals)
+        return await self._change(lambda: self.incr_version(key, delta, version, **_given(tags=tags)), removals)
 
     async def adelete(self, key: Any, version: int | None = None) -> bool:
         return await self._change(lambda: self.delete(key, version), self._removals([key], version))
@@ -407,6 +496,10 @@ class ScatterhoardCache(BaseCache):
 
     async def aclear(self) -> None:
         await self._change(self.clear, [(b"HOARD.INVALIDATE", b"PREFIX", self._cache._prefix)])
+
+    async def ainvalidate_tag(self, *tags: str | bytes) -> None:
+        removals = [(b"HOARD.INVALIDATE", b"TAG", tag) for tag in encode_tags(tags)]
+        await self._change(lambda: self.invalidate_tag(*tags), removals)
 
     async def _change(self, change: Callable[[], T], removals: Iterable[Command]) -> T:
         """Like `sync_to_async`. After a cancellation, the removals replace a change that has not begun, or fails."""
@@ -473,10 +566,10 @@ class ScatterhoardCache(BaseCache):
         lives_ms: int = reply[3] if reply[0] in (b"value", b"stale") else 0
         return None if lives_ms < 0 else lives_ms
 
-    def _lifetime(self, timeout: Any) -> Lifetime | None:
+    def _lifetime(self, timeout: Any, tags: Tags = ()) -> Lifetime | None:
         """Returns None if a value would expire at once."""
         seconds = self.default_timeout if timeout is DEFAULT_TIMEOUT else timeout
-        return None if seconds is not None and seconds <= 0 else self._cache._settings.lifetime(seconds, ..., ())
+        return None if seconds is not None and seconds <= 0 else self._cache._settings.lifetime(seconds, ..., tags)
 
     def _write(self, name: bytes, *commands: Command) -> Reply:
         """Returns the last reply."""

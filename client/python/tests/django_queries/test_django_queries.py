@@ -32,6 +32,7 @@ from query_sites import OPTIONS, Clock, Database, kinds
 from servers import PATIENCE, PORT
 from shop.models import Book, Product, Shop, Tag, Visit
 
+from scatterhoard import Cache
 from scatterhoard.queries import cached, changed, explain, fetch, stats
 from scatterhoard.queries._site import site
 
@@ -75,7 +76,7 @@ def clock(monkeypatch):
 
 @pytest.fixture(autouse=True)
 def tea(database, node, name, clock):
-    options = {"name": name, "timeout": PATIENCE, "bypass_after_write": True}
+    options = {"name": name, "timeout": PATIENCE}
     with override_settings(CACHES={"default": {"BACKEND": BACKEND, "LOCATION": node.url(), "OPTIONS": options}}):
         call_command("flush", interactive=False, verbosity=0)
         product = Product.objects.create(shop=Shop.objects.create(name="corner"), name="tea")
@@ -463,7 +464,7 @@ def test_a_bad_setting_is_named(setting, message):
         site()
 
 
-# The option `bypass_after_write` of the backend
+# Loaders in transactions
 
 
 def tag_name(alias):
@@ -481,16 +482,32 @@ def alias(request):
         connections["lite"].cursor().execute("DROP TABLE shop_tag")
 
 
-def test_get_or_set_bypasses_the_cache_in_a_transaction_that_has_written(alias):
+def test_get_or_set_stores_no_row_of_a_transaction_that_has_written(alias):
+    cache, lazy = caches["default"], Tag.objects.using(alias).values_list("name", flat=True)
+    with transaction.atomic(alias):
+        Tag.objects.using(alias).update(name="never committed")
+        assert cache.get_or_set("page", lambda: tag_name(alias)) == "never committed"
+        assert list(cache.get_or_set("lazy", lazy.all)) == list(cache.get_or_set("given", lazy)) == ["never committed"]
+        assert (cache.get_or_set("count", 0), cache.get_or_set("made", lambda: 1)) == (0, 1)
+        transaction.set_rollback(True, alias)
+    assert sorted(cache.keys("*")) == ["count", "made"]
+    with transaction.atomic(alias):
+        assert tag_name(alias) == cache.get("tag") == "green"
+
+
+def test_a_cached_function_stores_no_row_of_a_transaction_that_has_written(name):
+    first = Cache("memory://", name).cached(name="first")(lambda: Tag.objects.first().name)
+    with transaction.atomic():
+        Tag.objects.update(name="never committed")
+        assert first() == "never committed"
+        transaction.set_rollback(True)
+    assert first() == "green"
+
+
+def test_get_or_set_stores_the_result_of_a_loader_that_commits(alias):
     cache = caches["default"]
-    for cached_before in (None, "green"):
-        with transaction.atomic(alias):
-            Tag.objects.using(alias).update(name="never committed")
-            assert tag_name(alias) == "never committed"
-            transaction.set_rollback(True, alias)
-        assert cache.get("tag") == cached_before
-        with transaction.atomic(alias):
-            assert tag_name(alias) == cache.get("tag") == "green"
+    cache.get_or_set("new", lambda: Tag.objects.using(alias).get_or_create(name="a")[0].name)
+    assert cache.get("new") == "a"
 
 
 def test_get_or_set_does_not_store_the_result_of_a_loader_that_writes(alias):
@@ -501,7 +518,7 @@ def test_get_or_set_does_not_store_the_result_of_a_loader_that_writes(alias):
     assert cache.get_or_set("new", lambda: Tag.objects.using(alias).create(name="b").name) == cache.get("new") == "b"
 
 
-def test_get_or_set_bypasses_a_transaction_that_began_before_the_backend_existed():
+def test_get_or_set_distrusts_a_transaction_that_began_before_the_backend_existed():
     def edit():
         with transaction.atomic():
             vars(connections["default"])["_scatterhoard_observers"].clear()

@@ -5,7 +5,8 @@ single caller needs no other thread, and replies and pushes are processed in the
 
 A deadline applies only while the node is overdue. Otherwise a burst of calls in a busy process would look like an
 outage, and go to the source. A caller that times out leaves its request in flight: closing the connection would lose
-load leases and the near caches.
+load leases and the near caches. A pipeline has a limited number of reads, and other requests overtake the rest. So in a
+burst, the first fills do not wait for the last lookups, which could outlast their leases.
 
 The interruption of a caller fails no other. Tasks and greenlets are interrupted while they wait, and the next caller
 continues there. A signal can interrupt the main thread anywhere, and then the connection is given up. So that thread
@@ -22,7 +23,6 @@ import math
 import random
 import re
 import threading
-import weakref
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -38,9 +38,15 @@ from ..errors import Error, InDoubt, NotDone, Unavailable
 from . import memory
 from .handshake import PROBE, log_in, prepare
 from .leader import Leader, LeaderSearch
+from .tracking import Tracking
 
 # A node that owes a reply for this many timeouts is given up. A node waits one second for a leader.
 SILENCE_TIMEOUTS = 3
+# A caller that waits beyond its deadline checks the connection so often per timeout.
+CHECKS_PER_TIMEOUT = 4
+# The requests with reads in one pipeline. With more waiting callers, each also checks less often.
+READS_COUNT_MAX = 1000
+PING = (b"PING",)
 
 OnReply: TypeAlias = Callable[[Command, Reply, float], None]
 IsNeeded: TypeAlias = Callable[[Command], bool]
@@ -104,8 +110,7 @@ class Channel:
         self.silence_max = SILENCE_TIMEOUTS * route.timeout
         self.heard_at = 0.0
         self.process = process_identity()
-        self.users: set[weakref.ref[NearCache]] = set()
-        """The near cache of each open cache, also if its size is 0."""
+        self.tracking = Tracking()
         self._route = route
         self._runtime = runtime
         self._search = LeaderSearch(route, runtime) if route.prefers_leader and len(route.addresses) > 1 else None
@@ -131,9 +136,6 @@ class Channel:
         # Known after a refusal. It is constant during a connection.
         self._argument_bytes_max: int | None = None
         self.connections_count = 0
-
-    def nears(self) -> list[NearCache]:
-        return [near for user in self.users.copy() if (near := user()) is not None]
 
     async def exchange(self, request: Request, deadline: float) -> list[Reply]:
         """Returns a reply or an `Error` for each command, after one attempt. A request without commands only waits
@@ -177,7 +179,7 @@ class Channel:
         request = Request(())
         try:
             with self._lock:
-                if self._turn is not None or self.users:
+                if self._turn is not None or self.tracking.users:
                     return
                 self._turn = request
             self._disconnect(InDoubt("the cache was closed"))
@@ -194,7 +196,6 @@ class Channel:
         try:
             self._leader = await self._search.find(self._address, probe)
             # Each turn that begins from now on changes the connection, but the first probe may join an earlier one.
-            # A request without commands would need its own turn, and busy callers leave none.
             for _ in range(2):
                 if self._leader and self._connection:
                     await self._drain(PROBE)
@@ -220,7 +221,9 @@ class Channel:
             self.connections_count += 1
 
     async def _wait_for_turn(self, request: Request, deadline: float) -> bool:
-        """Returns false if another caller has completed the request, or after the deadline."""
+        """Returns false if another caller has completed the request, or after the deadline if the connection makes no
+        progress. It counts its checks, because the time also passes while this process is too busy to read."""
+        heard_at, silent_checks_count = self.heard_at, 0
         while True:
             with self._lock:
                 if request.is_done:
@@ -229,10 +232,13 @@ class Channel:
                     self._turn, request.waits_until = request, math.inf
                     return True
                 signal = request.signal = self._runtime.signal()
-            timeout = self._route.timeout
-            if not await signal.wait(min(max(deadline - monotonic(), timeout / 4), timeout)) and (
-                monotonic() > deadline + (0 if self._is_overdue else self.silence_max)
-            ):
+            timeout, crowd = self._route.timeout, max(1, len(self._unsent) / READS_COUNT_MAX)
+            pause = min(max(deadline - monotonic(), timeout / CHECKS_PER_TIMEOUT), timeout)
+            if await signal.wait(pause * crowd) or monotonic() <= deadline:
+                continue
+            silent_checks_count = silent_checks_count + 1 if heard_at == self.heard_at else 0
+            heard_at = self.heard_at
+            if self._is_overdue or silent_checks_count > SILENCE_TIMEOUTS * CHECKS_PER_TIMEOUT:
                 return False
 
     def _is_free_for(self, request: Request) -> bool:
@@ -309,11 +315,13 @@ class Channel:
         commands: list[Command] = []
         needs_probe = False
         with self._lock:
-            for request in [own] if own.gets_signals else [it for it in self._unsent if it.commands]:
+            for request in [own] if own.gets_signals or len(self._unsent) == 1 else self._next_pipeline(own):
+                # A request without commands would need its own turn, and busy callers leave none.
+                request.commands = request.commands or [PING]
                 self._in_flight.append(request)
                 del self._unsent[request]
                 if request.is_needed:
-                    commands += [it if request.is_needed(it) else (b"PING",) for it in request.commands]
+                    commands += [it if request.is_needed(it) else PING for it in request.commands]
                 else:
                     commands += request.commands
                 needs_probe = needs_probe or (request.near is not None and request.near.lacks_proof(now))
@@ -324,8 +332,12 @@ class Channel:
                 commands.insert(0, PROBE)
         if self._argument_bytes_max:
             # The substitute keeps the order of the replies.
-            commands = [(b"PING",) if self._refusal(it) else it for it in commands]
+            commands = [PING if self._refusal(it) else it for it in commands]
         connection.send(commands)
+
+    def _next_pipeline(self, own: Request) -> list[Request]:
+        reads = itertools.count()
+        return [it for it in self._unsent if it is own or not it.on_reply or next(reads) < READS_COUNT_MAX]
 
     def _refusal(self, command: Command) -> TooLarge | None:
         size = max(map(len, command))
@@ -362,8 +374,8 @@ class Channel:
 
     def _dispatch(self, reply: Reply) -> None:
         if type(reply) is Push:
-            for near in self.nears() if reply[0] == b"invalidate" else ():
-                near.clear() if reply[1] is None else near.remove(reply[1])
+            if reply[0] == b"invalidate":
+                self.tracking.invalidate(reply[1])
             return
         if not self._in_flight or type(reply) is NotLoggedIn:
             raise InDoubt(f"{self._address.label} has ended the session")
@@ -388,8 +400,7 @@ class Channel:
             self._complete(request)
 
     def _prove(self, reply: Reply) -> None:
-        for near in self.nears():
-            near.prove([] if isinstance(reply, Error) else reply, self._sent_at)
+        self.tracking.prove([] if isinstance(reply, Error) else reply, self._sent_at)
 
     def _complete(self, request: Request) -> None:
         with self._lock:
@@ -407,8 +418,7 @@ class Channel:
         self._complete(request)
 
     def _disconnect(self, error: Error) -> None:
-        for near in self.nears():
-            near.reset()
+        self.tracking.reset()
         connection, self._connection = self._connection, None
         self._rejected_since, self._is_overdue, self.heard_at = None, False, 0.0
         # The cluster may be created again with another limit.
@@ -446,7 +456,11 @@ class Channel:
 
     async def _open(self) -> Connection:
         address, timeout = self._address, self._route.timeout
-        connection = memory.Connection(address) if address.is_memory else await self._runtime.connect(address, timeout)
+        connection: Connection
+        if address.is_memory:
+            connection = memory.Connection(address)
+        else:
+            connection = await self._runtime.connect(address, self._route.connect_timeout or timeout)
         self._connection = connection
         await log_in(connection, address, timeout)
         self._sent_at = monotonic()

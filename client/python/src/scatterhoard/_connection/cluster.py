@@ -60,6 +60,13 @@ class Leases:
     """The names whose values the cluster has refused."""
 
 
+class Grants(dict[bytes, bytes]):
+    """The tokens that a caller must use or release, by name."""
+
+    first_sent_at = math.inf
+    """No lease of the last lookup began earlier. In a burst, that is long after the start of the lookup."""
+
+
 def token_of(reply: Reply) -> bytes | None:
     """Returns the token in a reply to `HOARD.GET`, if it grants a load lease."""
     if type(reply) is not list or reply[0] not in (b"load", b"stale"):
@@ -83,14 +90,16 @@ def raise_errors(replies: list[Reply]) -> list[Reply]:
 class Cluster:
     def __init__(self, settings: Settings, runtime: Runtime, near: NearCache, pending: PendingInvalidations) -> None:
         self.near = near
-        route = Route(settings.addresses, settings.timeout, near.bytes_max > 0, settings.prefer_leader)
+        route = Route(
+            settings.addresses, settings.timeout, near.bytes_max > 0, settings.prefer_leader, settings.connect_timeout
+        )
         self.link = Link.shared(route, runtime)
         self._settings = settings
         self._runtime = runtime
         self._pending = pending
         self._channel = self.link.channel
         self._breaker = Breaker()
-        self._patience = PATIENT_TIMEOUTS * settings.timeout
+        self._patience = settings.patience or PATIENT_TIMEOUTS * settings.timeout
         self._lease_ms = milliseconds(settings.lease)
         self._retrying = threading.Lock()
         self._has_joined = False
@@ -115,7 +124,7 @@ class Cluster:
         return await self.traced(b"HOARD.GET", names, self._peek(commands))
 
     async def _peek(self, commands: Sequence[Command]) -> list[Reply]:
-        replies = await self._read(commands, self._patience, {})
+        replies = await self._read(commands, self._patience, None)
         for reply in replies:
             if isinstance(reply, Error):
                 raise NotDone(str(reply)) if isinstance(reply, InDoubt) else reply
@@ -123,12 +132,13 @@ class Cluster:
 
     async def peek_briefly(self, names: Sequence[bytes]) -> list[Reply]:
         """Returns the replies of `HOARD.GET`, or errors."""
-        return await self._read([(b"HOARD.GET", name) for name in names], self._settings.timeout, {})
+        return await self._read([(b"HOARD.GET", name) for name in names], self._settings.timeout, None)
 
-    def lookup(self, names: Sequence[bytes], held: dict[bytes, bytes]) -> Awaitable[list[Reply]]:
+    def lookup(self, names: Sequence[bytes], held: Grants) -> Awaitable[list[Reply]]:
         """Returns the replies of `HOARD.GET` with a lease, or errors. Adds tokens to `held` as they arrive, so that a
         caller who is interrupted can release them."""
         commands = [(b"HOARD.GET", name, b"LEASE", self._lease_ms, b"STALE") for name in names]
+        held.first_sent_at = math.inf
         return self._read(commands, self._settings.timeout, held)
 
     async def attempt(self, commands: Sequence[Command]) -> list[Reply]:
@@ -155,6 +165,22 @@ class Cluster:
         self.release_later({name: tokens[name] for name in entries if name not in filled})
         await self.release({name: token for name, token in tokens.items() if name not in entries}, leases.markers)
         return filled
+
+    async def limit_freshness(self, name: bytes, reply: Reply, seconds: float, tags: Sequence[bytes]) -> bool:
+        """Gives the value in a reply to `HOARD.GET` this soft deadline and these tags. Returns false if it has
+        changed, or after an error."""
+        command: Command
+        if reply[0] == b"negative":
+            # It has no soft deadline, and no condition tells it from a key that was deleted meanwhile.
+            command = b"DEL", name
+        else:
+            _, stored, _, lives_ms = reply
+            command = b"HOARD.SET", name, stored, b"IFEQ", stored, b"SOFT", milliseconds(seconds)
+            command += (b"PX", b"%d" % lives_ms) if lives_ms > 0 else ()
+            command += (b"TAGS", b"%d" % len(tags), *tags) if tags else ()
+        (result,) = await self.attempt([command])
+        self.near.remove([name])
+        return result in (b"OK", 1)
 
     async def release(self, tokens: Mapping[bytes, bytes], markers: Mapping[bytes, bytes] | None = None) -> None:
         """If this fails, the leases and their markers expire."""
@@ -245,8 +271,16 @@ class Cluster:
         return raise_errors(replies)
 
     def invalidate_later(self, commands: Sequence[Command], number: int | None = None) -> None:
-        if dropped := self._pending.add(commands, number):
-            log.error("cache %s: %d invalidations are lost: too many are pending", self._settings.name, dropped)
+        if self._pending.add(commands, number):
+            clear = b"HOARD.INVALIDATE", b"PREFIX", self._settings.prefix
+            if clear not in self._pending.numbers:
+                log.error(
+                    "cache %s: too many invalidations are pending, so it will be cleared; further tags do not reach "
+                    "other caches",
+                    self._settings.name,
+                )
+            self._pending.add([clear], extra_room=1)
+            commands = [*commands, clear]
         self._forget(commands)
         self._start_retries()
 
@@ -263,7 +297,7 @@ class Cluster:
 
     async def with_values(self, names: Sequence[bytes]) -> list[bytes]:
         """Leaves out markers, and keys whose removal is pending."""
-        names = [name for name in names if not self._pending.covering(name)]
+        names = [name for name in names if not self._pending.covers(name)]
         commands = [(b"GETRANGE", name, b"0", b"%d" % len(MARKER_START)) for name in names]
         starts = raise_errors(await self.traced(b"GETRANGE", names, self._call(commands, self._patience)))
         return [name for name, start in zip(names, starts, strict=True) if start and not is_marker(start)]
@@ -308,7 +342,7 @@ class Cluster:
             return InDoubt(str(error)) if has_begun and isinstance(error, NotDone) else error
         return count
 
-    def _read(self, commands: Sequence[Command], timeout: float, held: dict[bytes, bytes]) -> Awaitable[list[Reply]]:
+    def _read(self, commands: Sequence[Command], timeout: float, held: Grants | None) -> Awaitable[list[Reply]]:
         on_read = functools.partial(self._on_read, held)
         if self._pending.has_had_any and self._pending.may_cover_any():
             return self._read_uncovered(commands, timeout, on_read)
@@ -318,7 +352,7 @@ class Cluster:
         """A key that a pending invalidation covers gets the reply `PENDING`."""
         self._start_retries()
         # The cluster may still have a value that is known to be old.
-        sent = [command for command in commands if not self._pending.covering(command[1])]
+        sent = [command for command in commands if not self._pending.covers(command[1])]
         replies = dict(zip(sent, await self._call(sent, timeout, on_read=on_read), strict=True))
         return [replies.get(command, PENDING) for command in commands]
 
@@ -333,7 +367,7 @@ class Cluster:
     ) -> list[Reply]:
         """Returns a reply or an error for each command."""
         if not (self._has_joined or self.is_closed):
-            self.link.join(self.near)
+            self.link.join(self.near, self._settings.name.encode())
             self._has_joined = True
         if len(commands) == 1 and self._breaker.allows_call(now := monotonic()):
             return await self._retry(commands, now + timeout, on_read, is_repeatable, is_needed)
@@ -414,12 +448,13 @@ class Cluster:
             self._has_warned = True
             log.warning("cache %s: the cluster refused a command: %s", self._settings.name, refusal)
 
-    def _on_read(self, held: dict[bytes, bytes], command: Command, reply: Reply, sent_at: float) -> None:
+    def _on_read(self, held: Grants | None, command: Command, reply: Reply, sent_at: float) -> None:
         if type(reply) is list:
             if len(reply) == 4 and is_marker(reply[1]):
                 reply[:] = b"load", token_of(reply), reply[1]
-            if reply[0] != b"value" and (token := token_of(reply)):
+            if reply[0] != b"value" and held is not None and (token := token_of(reply)):
                 held[command[1]] = token
+                held.first_sent_at = min(held.first_sent_at, sent_at)
         if self.near.bytes_max:
             self._keep(command, reply, sent_at)
 
@@ -435,7 +470,7 @@ class Cluster:
             case _:
                 self.near.remove([command[1]])
                 return
-        if not self._pending.covering(command[1]):
+        if not self._pending.covers(command[1]):
             self.near.put(command[1], stored, sent_at + seconds, is_stale=reply[0] == b"stale")
 
     def _release_late(self, commands: Sequence[Command], replies: list[Reply]) -> None:
@@ -476,7 +511,7 @@ class Cluster:
         """A running loop retries on its own connection, which keeps the order with its later writes."""
         threads, pause = Threads(), PENDING_SECONDS_MIN
         other = Cluster(self._settings, threads, NearCache(0, self._settings.max_staleness, Stats()), self._pending)
-        other.link.join(other.near)
+        other.link.join(other.near, b"")
         while self._has_retries():
             if not (self._pending.loop and self._pending.loop.is_running()) and await other._retry_unheld():
                 pause = PENDING_SECONDS_MIN

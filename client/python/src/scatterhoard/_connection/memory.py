@@ -6,13 +6,15 @@ can set. Leases expire by the real clock, so that frozen time blocks no caller. 
 
 import itertools
 import math
+import operator
 import re
 import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from .._address import Address
 from .._clock import monotonic
@@ -100,8 +102,8 @@ class Database:
             case [b"HOARD.GET", name, *options]:
                 return self._get(name, int(options[1]) if options else None)
             case [b"HOARD.SET", name, *arguments]:
-                item, expected = _parse(arguments)
-                if expected and expected != [self._stored(name)]:
+                item, is_expected = _parse(arguments)
+                if not is_expected(self._stored(name)):
                     return None
                 self._write(name, item)
                 return b"OK"
@@ -230,11 +232,11 @@ class NearMemory(NearCache):
         return super().get(name, now)
 
 
-def _parse(arguments: list[bytes]) -> tuple[Item, list[bytes | None]]:
-    """Returns the item of a write, and the value that the key must have, if there is a condition."""
+def _parse(arguments: list[bytes]) -> tuple[Item, Callable[[bytes | None], bool]]:
+    """Returns the item of a write, and its condition for the present value."""
     rest = iter(arguments)
     item = Item(next(rest))
-    expected: list[bytes | None] = []
+    is_expected: Callable[[bytes | None], bool] = partial(operator.ne, ...)
     for option in rest:
         match option:
             case b"NEGATIVE":
@@ -246,10 +248,12 @@ def _parse(arguments: list[bytes]) -> tuple[Item, list[bytes | None]]:
             case b"TAGS":
                 item.tags = frozenset(itertools.islice(rest, int(next(rest))))
             case b"NX":
-                expected = [None]
+                is_expected = partial(operator.eq, None)
+            case b"XX":
+                is_expected = partial(operator.ne, None)
             case b"IFEQ":
-                expected = [next(rest)]
-    return item, expected
+                is_expected = partial(operator.eq, next(rest))
+    return item, is_expected
 
 
 def _fits(number: int) -> bool:

@@ -10,16 +10,19 @@ import os
 import threading
 import weakref
 from asyncio import AbstractEventLoop
+from collections import Counter
 from collections.abc import Container, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from .._glob import matches
+from .._glob import literal_start, matches
 from .._resp import Command
 
 BREAKER_FAILURES = 5
 BREAKER_PAUSE_SECONDS = 1.0
 # An invalidation with a pattern. The library executes it with `SCAN` and `DEL`.
 DELETE_MATCHING = b"delete matching"
+# More pending patterns with the same start hide all keys that have it. Each read would have to try them all.
+PATTERNS_COUNT_MAX = 16
 
 # The pending invalidations of all open caches of this process that have any.
 _published: set["weakref.ref[PendingInvalidations]"] = set()
@@ -74,6 +77,70 @@ class Write:
         return isinstance(self.scope, AbstractEventLoop) and not self.scope.is_running()
 
 
+class Coverage:
+    """Finds the commands that may remove a key, in a time that is independent of their number.
+
+    Readers take no lock. Writers need one.
+    """
+
+    def __init__(self) -> None:
+        self.count = 0
+        self._tags: set[Command] = set()
+        self._by_name: dict[bytes, set[Command]] = {}
+        # Prefixes and patterns, by the start that all their keys have.
+        self._by_start: dict[bytes, set[Command]] = {}
+        self._start_lengths = Counter[int]()
+
+    def add(self, command: Command) -> None:
+        self.count += 1
+        if (place := self._place(command)) is None:
+            self._tags.add(command)
+            return
+        index, key = place
+        if index is self._by_start:
+            self._start_lengths[len(key)] += 1
+        index.setdefault(key, set()).add(command)
+
+    def remove(self, command: Command) -> None:
+        if (place := self._place(command)) is None:
+            self._tags.discard(command)
+        else:
+            index, key = place
+            index.get(key, set()).discard(command)
+            if not index.get(key):
+                index.pop(key, None)
+            if index is self._by_start:
+                self._start_lengths[len(key)] -= 1
+                if not self._start_lengths[len(key)]:
+                    del self._start_lengths[len(key)]
+        self.count -= 1
+
+    def covers(self, name: bytes) -> bool:
+        if self._tags or name in self._by_name:
+            return True
+        groups = self._groups(name)
+        return any(len(group) > PATTERNS_COUNT_MAX or any(_covers(it, name) for it in list(group)) for group in groups)
+
+    def covering(self, name: bytes) -> list[Command]:
+        broad = [it for group in self._groups(name) for it in list(group) if _covers(it, name)]
+        return [*self._tags.copy(), *broad, *list(self._by_name.get(name, ()))]
+
+    def _groups(self, name: bytes) -> list[set[Command]]:
+        starts = (name[:length] for length in list(self._start_lengths) if length <= len(name))
+        return [group for start in starts if (group := self._by_start.get(start))]
+
+    def _place(self, command: Command) -> tuple[dict[bytes, set[Command]], bytes] | None:
+        """Returns None for a tag. Only the cluster knows the tags of a value, so a tag covers all keys."""
+        if command[0] == b"DEL":
+            return self._by_name, command[1]
+        if command[0] == b"EVAL":
+            # The release of a lock.
+            return self._by_name, command[3]
+        if command[0] == DELETE_MATCHING:
+            return self._by_start, literal_start(command[1])
+        return None if command[1] == b"TAG" else (self._by_start, command[2])
+
+
 class PendingInvalidations:
     """Commands that the cluster has not confirmed, the oldest first."""
 
@@ -91,8 +158,7 @@ class PendingInvalidations:
         """The last one that has started to retry. One thread watches it."""
         self.watching_loop = threading.Lock()
         # For readers, which take no lock: a command that moves to the end is briefly missing from `numbers`.
-        self._deletes: set[Command] = set()
-        self._broad: set[Command] = set()
+        self._coverage = Coverage()
         self._databases = databases
         self._pid = os.getpid()
         self._reference = weakref.ref(self)
@@ -100,17 +166,18 @@ class PendingInvalidations:
         # A signal handler may add commands.
         self._lock = threading.RLock()
 
-    def add(self, commands: Iterable[Command], number: int | None = None) -> int:
+    def add(self, commands: Iterable[Command], number: int | None = None, extra_room: int = 0) -> int:
         """Adds the commands, or moves them to the end. Returns the count of those that exceed the limit."""
         dropped, number = 0, self.next_number() if number is None else number
         with self._lock:
             for command in commands:
                 PendingInvalidations.has_had_any = True
-                if (earlier := self.numbers.pop(command, None)) is None and len(self.numbers) >= self._count_max:
-                    dropped += 1
-                else:
-                    self.numbers[command] = max(number, earlier or 0)
-                    (self._deletes if command[0] == b"DEL" else self._broad).add(command)
+                if (earlier := self.numbers.pop(command, None)) is None:
+                    if len(self.numbers) >= self._count_max + extra_room:
+                        dropped += 1
+                        continue
+                    self._coverage.add(command)
+                self.numbers[command] = max(number, earlier or 0)
         return dropped
 
     def oldest(self, count: int, held: Container[Command] = ()) -> dict[Command, int]:
@@ -127,8 +194,7 @@ class PendingInvalidations:
         with self._lock:
             if self.numbers.get(command, number + 1) <= number:
                 del self.numbers[command]
-                self._deletes.discard(command)
-                self._broad.discard(command)
+                self._coverage.remove(command)
                 if not (self.numbers or self._detached):
                     self.withdraw()
 
@@ -178,13 +244,17 @@ class PendingInvalidations:
         _published.discard(self._reference)
 
     def may_cover_any(self) -> bool:
-        return bool(self._deletes or self._broad or _published)
+        return bool(self._coverage.count or _published)
+
+    def covers(self, name: bytes) -> bool:
+        """Returns true if a command of this process may remove the value of a key."""
+        return self.may_cover_any() and any(pending._coverage.covers(name) for pending in self._related())
 
     def covering(self, name: bytes) -> list[Command]:
-        """Returns the commands of this process that may remove the value of a key."""
-        if not (self._deletes or self._broad or _published):
+        """Returns those commands."""
+        if not self.may_cover_any():
             return []
-        return [command for pending in self._related() for command in pending._covering(name)]
+        return [command for pending in self._related() for command in pending._coverage.covering(name)]
 
     def _related(self) -> Iterator["PendingInvalidations"]:
         yield self
@@ -194,10 +264,6 @@ class PendingInvalidations:
                 _published.discard(reference)
             elif other is not self and other._databases & self._databases:
                 yield other
-
-    def _covering(self, name: bytes) -> list[Command]:
-        commands = [it for it in self._broad.copy() if _covers(it, name)]
-        return [*commands, (b"DEL", name)] if (b"DEL", name) in self._deletes else commands
 
 
 def _removes(command: Command, write: Write, name: bytes) -> bool:
@@ -210,5 +276,4 @@ def _covers(command: Command, name: bytes) -> bool:
     if command[0] == b"EVAL":
         # The release of a lock.
         return command[3] == name
-    # Only the cluster knows the tags of a value, so a tag covers all keys.
-    return command[1] == b"TAG" or name.startswith(command[2])
+    return name.startswith(command[2])

@@ -18,13 +18,23 @@ import contextvars
 import itertools
 import math
 import threading
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, TypeVar
 
 from .._clock import monotonic
 from .._codec import Codec, Unreadable
-from .._connection.cluster import PATIENT_TIMEOUTS, PENDING, STALE_SECONDS, Cluster, Leases, log, marker_of, token_of
+from .._connection.cluster import (
+    PATIENT_TIMEOUTS,
+    PENDING,
+    STALE_SECONDS,
+    Cluster,
+    Grants,
+    Leases,
+    log,
+    marker_of,
+    token_of,
+)
 from .._connection.outage import DELETE_MATCHING
 from .._glob import as_prefix, matches
 from .._interruption import interruption, is_cancellation, raise_interruption
@@ -34,12 +44,14 @@ from .._runtime import Loader, Runtime
 from .._settings import Lifetime, Settings
 from .._values.format import has_stamp
 from ..errors import Error, Overloaded, WrongServer
-from .background import Caller
+from .background import Caller, observe_transactions
 from .deadlock import Flight, FlightTable, Load, Wait, has_permit, outer_loads
 from .process import Encoded, Process
-from .refresh import Refresher, pause_after
+from .refresh import PAUSE_SECONDS_MIN, Refresher, outlasts, pause_after
 from .uncached import Reason
 from .verify import Verifier, chance
+
+T = TypeVar("T")
 
 # Pauses between lookups while another process loads. `HOARD.WAIT` would block the shared connection.
 POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.005, 0.05
@@ -48,6 +60,8 @@ POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.005, 0.05
 WAIT_LEASES_MAX = 2.5
 # Not one, for the same reason. A load whose caller was cancelled does not count.
 VAIN_WAITS_MAX = 2
+# A caller that receives its lease after this share of its time asks for another.
+USABLE_LEASE_SHARE = 0.9
 # In the background. Further values after their soft deadline are reloaded by later reads.
 REFRESHES_MAX = 16
 # Loads of a key inside its own loader. Python would not end a recursion through tasks or threads.
@@ -66,12 +80,15 @@ class Call:
     prefers_stored: bool
     flights: dict[bytes, Flight]
     """Those that it owns and has not completed."""
-    held: dict[bytes, bytes]
-    """The tokens that it must use or release."""
+    held: Grants
     markers: dict[bytes, bytes]
     values: dict[bytes, Any]
     asked_at: float = 0.0
-    """The start of the last lookup."""
+    """No lease of the last lookup began earlier."""
+    is_apart: bool = False
+    """Its loader runs in another thread or task, also if the caller waits. So no caller waits for a reload."""
+    is_uncommitted: bool = False
+    """Its last load has read a transaction that may still be rolled back."""
     deadlocked: Mapping[bytes, bytes | None] | None = None
     """The last result of `Wait.deadlocked`."""
     vain_waits_count: int = 0
@@ -118,18 +135,17 @@ class Core:
         self._refreshes = threading.Semaphore(REFRESHES_MAX)
         self._verifier = Verifier(settings, runtime, self.cluster, process)
         self.refresher = Refresher(settings, runtime, process)
-        self._registered = self.refresher.registered
         process.nears.add(near)
 
     def get_near(self, name: bytes, codec: Codec) -> Any:
         """Returns the value, None for a missing value, or `...` if the near cache cannot answer."""
-        if self._registered and (registration := self._registered.get(name)):
-            registration.read_at = monotonic()
         entry = self.near.get(name, monotonic())
-        if entry is None or (self.pending.has_had_any and self.pending.covering(name)):
+        if entry is None or (self.pending.has_had_any and self.pending.covers(name)):
+            return ...
+        if (stored := entry.stored) is None and codec.order:
             return ...
         try:
-            value = None if entry.stored is None else codec.decode(entry.stored)
+            value = None if stored is None else codec.decode(stored)
         except Unreadable:
             return ...
         self.stats.near_hits += 1
@@ -215,12 +231,13 @@ class Core:
         *,
         prefers_stored: bool = False,
         is_verifiable: bool = True,
+        is_apart: bool = False,
         patience: float = math.inf,
     ) -> dict[bytes, Any]:
         """Returns a value or None for each of the names, which must differ. With `prefers_stored`, a value that was
         stored during the load replaces the result of the loader. `patience` limits the wait for other callers."""
-        call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored, {}, {}, {}, {})
-        call.gives_up_at = call.started_at + patience
+        call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored, {}, Grants(), {}, {})
+        call.gives_up_at, call.is_apart = call.started_at + patience, is_apart
         if self._settings.verify and is_verifiable and chance() < self._settings.verify:
             call.samples = {}
         requested = names
@@ -365,6 +382,8 @@ class Core:
 
     def _accept(self, call: Call, name: bytes, stored: bytes | None, hit: bytes | None) -> bool:
         """Each caller decodes its own copy. Returns false if that fails."""
+        if stored is None and call.codec.order:
+            return False
         try:
             call.values[name] = None if stored is None else call.codec.decode(stored)
         except Unreadable as error:
@@ -381,13 +400,15 @@ class Core:
     async def _fly(self, call: Call) -> None:
         """Completes the flights of a call."""
         pause = POLL_SECONDS_MIN
-        reloads_later = self._settings.background_reload or call.lifetime.period is not None
+        reloads_later = self._settings.background_reload or call.is_apart
         while True:
             names, read_at = list(call.flights), next(self._ticks)
-            call.asked_at = monotonic()
-            lookup = self.cluster.lookup(names, call.held)
             # The polls of a long wait would fill a trace.
-            replies = await (self.cluster.traced(b"HOARD.GET", names, lookup) if pause == POLL_SECONDS_MIN else lookup)
+            replies = await self._look_up(call, names, is_traced=pause == POLL_SECONDS_MIN)
+            if call.held and monotonic() > call.asked_at + USABLE_LEASE_SHARE * self._settings.lease:
+                # This process was too busy to read the reply, as at the start of a burst.
+                await self.cluster.release(call.hand_over(call.held.copy()))
+                replies = await self._look_up(call, names, is_traced=False)
             misses = {}
             stale = {}
             for index, name in enumerate(names):
@@ -396,6 +417,8 @@ class Core:
                     misses[name] = reply
                 elif reply[0] == b"stale" and token_of(reply):
                     stale[name] = reply
+                elif (period := call.lifetime.period) and outlasts(reply, period):
+                    await self.cluster.limit_freshness(name, reply, period, call.lifetime.tags)
             if stale and reloads_later:
                 self._start_reload(call, self._leases(call, stale))
             if misses:
@@ -409,6 +432,12 @@ class Core:
                 await self.runtime.sleep(pause)
                 call.deadlocked = wait.deadlocked()
             pause = min(2 * pause, POLL_SECONDS_MAX)
+
+    async def _look_up(self, call: Call, names: list[bytes], *, is_traced: bool) -> list[Reply]:
+        started_at, lookup = monotonic(), self.cluster.lookup(names, call.held)
+        replies = await (self.cluster.traced(b"HOARD.GET", names, lookup) if is_traced else lookup)
+        call.asked_at = started_at if call.held.first_sent_at == math.inf else call.held.first_sent_at
+        return replies
 
     def _land_hit(self, call: Call, name: bytes, reply: Reply, read_at: int) -> bool:
         if isinstance(reply, Error) or reply[0] not in (b"value", b"stale", b"negative"):
@@ -439,7 +468,7 @@ class Core:
                 granted[name] = reply
             elif has_given_up:
                 unleased.append(name)
-            elif reply[0] in (b"value", b"stale"):
+            elif reply[0] in (b"value", b"stale", b"negative"):
                 unreadable.append(name)
             elif call.deadlocked and name in call.deadlocked:
                 contested[name] = call.deadlocked[name]
@@ -507,7 +536,7 @@ class Core:
             self.process.late.forget(leases)
         filled_at = next(self._ticks)
         # The cluster accepts a fill that a pending invalidation should have voided.
-        covered = {name for name in leases.tokens if self.pending.covering(name)}
+        covered = {name for name in leases.tokens if self.pending.covers(name)}
         filled = await self._fill(call, leases, stored)
         for name in names:
             if call.prefers_stored and name in leases.tokens and name not in filled:
@@ -519,6 +548,9 @@ class Core:
             if name in stored:
                 flight.stored = stored[name]
                 flight.read_at = filled_at if name in filled and name not in covered else loaded_at
+            elif call.is_uncommitted:
+                # The result of a waiting caller may be cached.
+                flight.has_failed = True
             else:
                 flight.is_uncached = True
             self._land(call, name)
@@ -529,10 +561,13 @@ class Core:
         outer, load = outer_loads.get(), Load(self._table, call.flights, call.held, self.runtime.stack())
         spans, started_at = self._settings.spans, monotonic()
         try:
+            if self._settings.skips_uncommitted:
+                observe_transactions()
             outer_loads.set((*outer, load))
             for flight in call.flights.values():
                 flight.load = load
-            values = await (spans.load(names, call.loader(names)) if spans else call.loader(names))
+            loading = self._load_apart(call.loader, names) if call.is_apart else call.loader(names)
+            values = await (spans.load(names, loading) if spans else loading)
         except BaseException as error:
             self.stats.load_failures += isinstance(error, Exception)
             if interruption(error) is not None:
@@ -546,10 +581,19 @@ class Core:
             if self.process.record_load_seconds:
                 self.process.record_load_seconds(monotonic() - started_at)
         self.process.record_completed_load(names)
-        stored = self.process.encode_loaded(values, call.codec)
+        try:
+            # Pickling runs the query of a lazy result.
+            outer_loads.set((*outer, load))
+            stored = self.process.encode_loaded(values, call.codec)
+        finally:
+            outer_loads.set(outer)
         self.process.uncached.record(names, stored, Reason.UNENCODED)
         call.values.update(dict.fromkeys(names) | values)
-        return stored
+        call.is_uncommitted = self._settings.skips_uncommitted and not all(it.is_committed for it in load.transactions)
+        return {} if call.is_uncommitted else stored
+
+    async def _load_apart(self, loader: Loader, names: list[bytes]) -> dict[bytes, Any]:
+        return await Caller(self.runtime).load_apart(loader, names)
 
     async def _fill(self, call: Call, leases: Leases, stored: Mapping[bytes, bytes | None]) -> set[bytes]:
         is_late = monotonic() > leases.ends_at
@@ -588,14 +632,17 @@ class Core:
 
     def _start_reload(self, call: Call, leases: Leases) -> None:
         loader, context = call.loader, contextvars.copy_context()
-        if call.lifetime.period:
+        if call.is_apart:
             # This call was faster than the refresh, whose loader must run in the same way.
             caller = Caller(self.runtime)
+            caller.leave_trace()
             loader, context = caller.adapt(loader), caller.context
 
         async def reload() -> None:
+            own = replace(call, loader=loader, flights={}, held=Grants(), values={}, is_apart=False)
             try:
-                await self._reload(replace(call, loader=loader, flights={}, held={}, values={}), leases)
+                work = self._reload(own, leases)
+                await (self._traced_refresh(leases, work) if call.is_apart else work)
             finally:
                 self._refreshes.release()
 
@@ -609,18 +656,25 @@ class Core:
         """Returns the time until the next check. It is no read, and never loads without a lease."""
         assert lifetime.period
         now = monotonic()
-        call = Call(loader, codec, lifetime, next(self._ticks), now, False, {name: Flight(now)}, {}, {}, {}, now)
+        call = Call(loader, codec, lifetime, next(self._ticks), now, False, {name: Flight(now)}, Grants(), {}, {})
         try:
-            (reply,) = await self.cluster.lookup([name], call.held)
+            (reply,) = await self._look_up(call, [name], is_traced=False)
+            if outlasts(reply, lifetime.period):
+                # The cluster grants no lease for a fresh value. Unlike a deletion, this lets no caller wait.
+                is_due = await self.cluster.limit_freshness(name, reply, PAUSE_SECONDS_MIN, lifetime.tags)
+                return 0 if is_due else lifetime.period
             if not token_of(reply):
                 return pause_after(reply, lifetime.period)
             leases = self._leases(call, {name: reply})
             try:
                 if reply[0] == b"load":
                     self.process.late.watch(leases)
-                return 0 if await self._replace_values(call, leases) else lifetime.period
+                return 0 if await self._traced_refresh(leases, self._replace_values(call, leases)) else lifetime.period
             finally:
                 self.process.late.forget(leases)
         except BaseException as error:
             await self._release(call, error)
             raise
+
+    def _traced_refresh(self, leases: Leases, work: Awaitable[T]) -> Awaitable[T]:
+        return self._settings.spans.refresh(list(leases.tokens), work) if self._settings.spans else work

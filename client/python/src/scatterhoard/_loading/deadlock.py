@@ -94,6 +94,13 @@ class FlightTable:
 
 
 @dataclass(slots=True, eq=False)
+class Transaction:
+    """One that has written. See `_loading.django_transactions`."""
+
+    is_committed: bool = False
+
+
+@dataclass(slots=True, eq=False)
 class Load:
     """One call of a loader."""
 
@@ -103,6 +110,8 @@ class Load:
     tokens: Mapping[bytes, bytes]
     stack: Stack | None
     waits: set["Wait"] = field(default_factory=set)
+    transactions: set[Transaction] = field(default_factory=set)
+    """Those that it has queried."""
     remote_since: float | None = None
     """The start of its first wait for another process."""
     _pool_wait: FrameType | None = None

@@ -17,7 +17,7 @@ A longer lease would need no witness, but all libraries would wait that long for
 import threading
 
 from .._clock import monotonic
-from .._connection.cluster import Cluster, Leases, marker_of, token_of
+from .._connection.cluster import Cluster, Grants, Leases, marker_of, token_of
 from .._connection.outage import PendingInvalidations
 from .._near import NearCache
 from .._resp import Command
@@ -86,7 +86,7 @@ class LateLoads:
     async def _renew(self, cluster: Cluster, loads: list[Leases]) -> None:
         owners = {(name, witness): it for it in loads for name, witness in it.witnesses.items()}
         names, fills = list({name for name, _ in owners}), []
-        tokens: dict[bytes, bytes] = {}
+        tokens = Grants()
         for name, reply in zip(names, await cluster.lookup(names, tokens), strict=True):
             if token_of(reply) and (leases := owners.get((name, marker_of(reply) or b""))):
                 fills.append(self._fill(leases, name, tokens[name]))

@@ -39,7 +39,8 @@ class Process:
         if settings.metrics:
             from .._telemetry.metrics import Source, export
 
-            self.record_load_seconds = export(Source(settings.name, self.stats, settings.near_bytes > 0), self.nears)
+            source = Source(settings.label or settings.name, self.stats, settings.near_bytes > 0)
+            self.record_load_seconds = export(source, self.nears)
         self._name = settings.name
         self._warned: set[Hashable] = set()
         self._loads_in_background = settings.background_load

@@ -1,4 +1,4 @@
-"""Periodic refresh: reloads registered keys while they are read, before a caller has to wait for them.
+"""Periodic refresh: reloads the results of functions while they are read, before a caller has to wait for them.
 
 The period is the soft deadline of the value. Each process checks its keys at that deadline, and the cluster grants the
 lease to one. So the source gets one request per period, from any number of processes in any language.
@@ -26,13 +26,15 @@ CHECKS_PER_PERIOD = 4
 PAUSE_SECONDS_MIN = 0.001
 # The first check finds the deadline of the value. It leaves the first load to the caller.
 FIRST_PAUSE_SECONDS_MAX = 1.0
+# A value that is fresh for so much longer than the period was stored by another kind of call. Clocks explain less.
+FRESHNESS_EXTRA_SECONDS = 0.1
 # Further keys are only reloaded by their reads.
 REGISTRATIONS_MAX = 1 << 16
 
 
 class Refresh:
-    """The period of `get_or_load_refreshed`, at least 1 ms. A process stops refreshing a key that it has not read for
-    the time `idle`, by default one period and a second. Times are seconds, or `timedelta`."""
+    """The period of a refresh, at least 1 ms. A process stops refreshing the result of a function that it has not read
+    for the time `idle`, by default one period and a second. Times are seconds, or `timedelta`."""
 
     def __init__(self, every: Seconds, idle: Seconds | None = None) -> None:
         self.every = max(_seconds("every", every), PAUSE_SECONDS_MIN)
@@ -54,6 +56,14 @@ class Registration:
 
     def __lt__(self, other: "Registration") -> bool:
         return self.due_at < other.due_at
+
+
+def outlasts(reply: Reply, period: float) -> bool:
+    """Returns true if a reply to `HOARD.GET` has an entry that is fresh for longer than the period, as after `set`."""
+    match reply:
+        case [b"value", _, *times_ms] | [b"negative", *times_ms]:
+            return all(it < 0 or it / 1000 > period + FRESHNESS_EXTRA_SECONDS for it in times_ms)
+    return False
 
 
 def pause_after(reply: Reply, period: float) -> float:
@@ -78,11 +88,14 @@ class Refresher:
         self._changed = runtime.signal()
         self._running = threading.Lock()
 
-    def add(self, registration: Registration) -> None:
+    def has_room(self) -> bool:
         if len(self.registered) >= REGISTRATIONS_MAX:
             message = f"{REGISTRATIONS_MAX} keys are refreshed periodically; further ones are reloaded only by reads"
             self._process.warn_once("registrations", message)
-            return
+            return False
+        return True
+
+    def add(self, registration: Registration) -> None:
         self.registered.setdefault(registration.name, registration)
         self._plan(registration, min(registration.refresh.every / CHECKS_PER_PERIOD, FIRST_PAUSE_SECONDS_MAX))
         start_job(self._runtime, self._running, self._run, lambda: bool(self.registered))
@@ -130,9 +143,6 @@ class Refresher:
     async def _check(self, registration: Registration) -> None:
         pause = registration.refresh.every
         try:
-            if self._settings.spans:
-                # The trace of the first caller would never end.
-                self._settings.spans.leave_trace()
             pause = await registration.check()
         except Exception:
             log.warning("cache %s: a refresh failed; the next period repeats it", self._settings.name, exc_info=True)

@@ -71,6 +71,7 @@ class Store:
             degraded_loads_max=1 << 30,
         )
         self._bells._settings.waits_for_restart = self._results._settings.waits_for_restart = False
+        self._results._settings.skips_uncommitted = False
         self._result_codec = ResultCodec()
         self._bell_codec = BellCodec("msgpack")
         self._outage = UNAVAILABLE

@@ -3,6 +3,7 @@
 The core consists of coroutines, so that it exists once. With `_runtime.threads` they need no event loop.
 """
 
+import contextvars
 import os
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Hashable, Sequence
@@ -102,6 +103,9 @@ class Runtime(Protocol):
     async def shield(self, work: Coroutine[Any, Any, T], on_lost: Callable[[], None] = lambda: None) -> T:
         """Runs work that continues if the calling task is cancelled. Calls `on_lost` as soon as the caller is
         cancelled or the work is interrupted, unless the work has succeeded."""
+
+    def run_apart(self, work: Callable[[], Awaitable[Any]], context: contextvars.Context) -> Any:
+        """For a `LoaderCall`. Runs a loader of the core in a new thread or task with this context, and waits for it."""
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
         """Runs work of the library in the background. Returns false if it cannot."""

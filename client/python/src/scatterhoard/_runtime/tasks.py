@@ -242,6 +242,9 @@ class Tasks:
             on_cancel(task)
             raise
 
+    def run_apart(self, work: Callable[[], Awaitable[T]], context: contextvars.Context) -> Awaitable[T]:
+        return self.scope.create_task(_await(lambda: run(_await(work))), context=context)
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
         if self.scope.is_closed():
             work.close()

@@ -9,7 +9,7 @@ import ssl
 import threading
 import time
 import weakref
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from concurrent.futures import Future
 from typing import Any, Self, TypeVar
 
@@ -242,6 +242,22 @@ class Threads:
                 on_lost()
             raise
 
+    def run_apart(self, work: Callable[[], Awaitable[T]], context: contextvars.Context) -> T:
+        # Not `result` alone, whose lock a signal could leave locked.
+        outcome, running = Future[T](), threading.Lock()
+
+        def load() -> None:
+            try:
+                outcome.set_result(run(_await(work)))
+            except BaseException as error:
+                outcome.set_exception(error)
+            running.release()
+
+        running.acquire()
+        _thread.start_new_thread(context.run, (load,))
+        running.acquire()
+        return outcome.result()
+
     def spawn(self, work: Coroutine[Any, Any, None]) -> bool:
         # `Thread.start` waits, so the timeout of a greenlet could end it in the middle of a turn.
         return _start(work, lambda: _thread.start_new_thread(run, (work,)))
@@ -270,6 +286,10 @@ class Threads:
         for thread in self._reloads.copy():
             if thread.is_alive() and thread is not threading.current_thread():
                 thread.join(deadline - monotonic())
+
+
+async def _await(work: Callable[[], Awaitable[T]]) -> T:
+    return await work()
 
 
 def _start(work: Coroutine[Any, Any, None], start: Callable[[], object]) -> bool:

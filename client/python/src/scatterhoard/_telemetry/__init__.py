@@ -7,7 +7,7 @@ Spans have no values and no messages of errors, which often quote data.
 import contextlib
 import functools
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from ..errors import Error
 
@@ -52,13 +52,22 @@ class Spans:
         database = {"db.system.name": "redis", "db.operation.name": operation.decode()}
         with self._span("scatterhoard.request", trace.SpanKind.CLIENT, names, database) as span:
             result = await work
-            replies = result if isinstance(result, list) else [result]
+            replies: list[Any] = result if isinstance(result, list) else [result]
             if error := next((it for it in replies if isinstance(it, Error)), None):
                 _fail(span, error)
+            elif operation == b"HOARD.GET":
+                span.set_attribute("cache.hit", all(it[0] in (b"value", b"stale", b"negative") for it in replies))
             return result
 
-    async def load(self, names: Sequence[bytes], work: Awaitable[T]) -> T:
-        with self._span("scatterhoard.load", trace.SpanKind.INTERNAL, names, {}) as span:
+    def load(self, names: Sequence[bytes], work: Awaitable[T]) -> Awaitable[T]:
+        return self._parent("scatterhoard.load", names, work)
+
+    def refresh(self, names: Sequence[bytes], work: Awaitable[T]) -> Awaitable[T]:
+        """Joins the load and the fill of a refresh in one trace."""
+        return self._parent("scatterhoard.refresh", names, work)
+
+    async def _parent(self, name: str, names: Sequence[bytes], work: Awaitable[T]) -> T:
+        with self._span(name, trace.SpanKind.INTERNAL, names, {}) as span:
             token = context.attach(trace.set_span_in_context(span))
             try:
                 return await work
@@ -66,11 +75,6 @@ class Spans:
                 # The garbage collector closes the coroutine of a stopped loop in another context.
                 if trace.get_current_span() is span:
                     context.detach(token)
-
-    @staticmethod
-    def leave_trace() -> None:
-        """Later spans in this context have no parent."""
-        context.attach(trace.set_span_in_context(trace.INVALID_SPAN))
 
     @contextlib.contextmanager
     def _span(

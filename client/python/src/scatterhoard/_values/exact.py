@@ -1,7 +1,7 @@
 """Patches: the difference between a value and the result of decoding it.
 
 MessagePack and JSON lose time zones and some types, and decoding runs `__post_init__` and validators again. The writer
-decodes its value and stores the difference, which each reader applies. Only tuples that became lists are no difference.
+decodes its value and stores the difference, which each reader applies.
 
 Such code may have another result in each process and at each time. So the patch of a record that has any is *whole*:
 it has all the data, and takes only classes from the decoded value.
@@ -173,7 +173,7 @@ def need_no_patch(values: list[Any], decoded: list[Any]) -> bool:
                 return False
         return True
     (kind,) = kinds
-    if not set(map(type, decoded)) <= ({tuple, list} if kind is tuple else kinds):
+    if set(map(type, decoded)) != kinds:
         return False
     if kind in (list, tuple, dict):
         return _parts_need_no_patch(kind, values, decoded)
@@ -232,6 +232,8 @@ def apply(patch: Patch, decoded: Any, body: Body, is_whole: bool = False) -> Any
             if digest != _digest(decoded):
                 raise ValueError(f"decoding has changed a {kind.__qualname__}")
             return decoded
+        case [name, "of tuples"]:
+            return TYPES[name]([tuple(it) if type(it) is list else it for it in decoded]) if kind is list else decoded
     # The other patches end with the type that the writer has decoded. The reader may have declared another one.
     expected = patch[-1]
     if expected and expected != kind.__name__ and _type_name(decoded) not in (expected, None):
@@ -327,8 +329,19 @@ def _has_foreign_zone(value: Any, decoded: Any) -> bool:
     return is_restorable and type(decoded.tzinfo) is not type(zone)
 
 
+def are_rows(value: Any, decoded: Any) -> bool:
+    """Returns true for a sequence of tuples that have only become lists. A patch for each would be large and slow."""
+    if not (type(value) in (list, tuple) and type(decoded) is list and len(value) == len(decoded)):
+        return False
+    is_table = set(map(type, value)) == {tuple} and set(map(type, decoded)) == {list}
+    return is_table and need_no_patch(list(value), list(map(tuple, decoded)))
+
+
 def _collection_difference(value: Any, decoded: Any, mode: Mode) -> Patch | None:
-    kind = type(decoded) if type(value) is tuple and type(decoded) is list else type(value)
+    kind = type(value)
+    if mode is not Mode.WHOLE and are_rows(value, decoded):
+        # Release 0.1.5 takes the last part for the name of another type, and so reads lists.
+        return [kind.__name__, "of tuples"]
     factory = value.default_factory if kind is defaultdict else None
     is_like = mode is not Mode.WHOLE and kind is type(decoded) and len(value) == len(decoded)
     if is_like and kind is dict and list(value) == list(decoded) and {*map(type, value), *map(type, decoded)} == {str}:

@@ -1,11 +1,12 @@
 """The bytes around an encoded value: `docs/use/extensions.md`, "Writing a library".
 
-A value may have a *patch* (see `_values.exact`) and a *stamp* (see `_loading.late`). They follow its zstd frame as
-skippable frames (RFC 8878), which other libraries and earlier releases ignore.
+A value may have a *patch* (see `_values.exact`), an *order* (see `_functions`) and a *stamp* (see `_loading.late`).
+They follow its zstd frame as skippable frames (RFC 8878), which other libraries and earlier releases ignore.
 """
 
 import hashlib
 import os
+import struct
 import sys
 from collections.abc import Callable, Iterable
 from typing import Literal, TypeAlias
@@ -33,34 +34,63 @@ PATCH_MAGIC = b"\x50\x2a\x4d\x18"
 STAMP_START = b"\x51\x2a\x4d\x18\x18\x00\x00\x00"
 STAMP_BYTES, DIGEST_BYTES = 32, 12
 MARKER_START = bytes(4) + STAMP_START
+# The magic number and the length. A digest follows.
+ORDER_START = b"\x53\x2a\x4d\x18\x0c\x00\x00\x00"
+ABSENCE_START = bytes(4) + ORDER_START
+# The header, the length, and the headers of a `_raw_frame` with one block.
+RAW_HEADERS = struct.Struct("<BI5sIHB")
 
 
-def wrap(header: int, body: bytes, patch: bytes, compression: Compression = "zstd") -> bytes:
+def wrap(header: int, body: bytes, patch: bytes, compression: Compression = "zstd", order: bytes = b"") -> bytes:
+    """`order` is a whole frame, or empty."""
     compresses = compression == "zstd" and len(body) >= COMPRESSED_BYTES_MIN
-    if patch:
+    if patch or order:
         framed = _framed(header, body, _compressed_frame if compresses else _raw_frame)
-        return framed + PATCH_MAGIC + len(patch).to_bytes(4, "little") + patch
+        return framed + (patch and PATCH_MAGIC + len(patch).to_bytes(4, "little") + patch) + order
     if compresses and len(framed := _framed(header, body, _compressed_frame)) <= len(body):
         return framed
     return bytes([header]) + body
 
 
-def unwrap(header: int, stored: bytes) -> tuple[bytes, bytes]:
-    """Returns the body and the patch of a value whose header names a compression."""
-    length, rest = int.from_bytes(stored[1:5], "little"), b""
-    if stored[0] not in (header | ZSTD, header | LZ4) or not 0 < length <= VALUE_BYTES_MAX:
-        raise ValueError("unknown format")
-    if stored[0] & LZ4:
-        body = lz4.block.decompress(stored[5:], uncompressed_size=length)
-    elif length <= BLOCK_BYTES_MAX and stored[5:17] == _one_raw_block_start(length):
+def unwrap(header: int, stored: bytes, order: bytes = b"") -> tuple[bytes, bytes]:
+    """Returns the body and the patch of a value whose header names a compression, and which has this order."""
+    first, length, start, size, low, high = RAW_HEADERS.unpack_from(stored if len(stored) > 16 else stored.ljust(17))
+    if first == header | ZSTD and start == RAW_FRAME_START and size == length and high << 16 | low == length << 3 | 1:
         # Creating a decompressor takes longer than a near hit.
         body, rest = stored[17 : 17 + length], stored[17 + length :]
     else:
-        decompressor = zstd.ZstdDecompressor()
-        body, rest = decompressor.decompress(stored[5:], max_length=length + 1), decompressor.unused_data
+        body, rest = _decompress(header, stored, length)
     if len(body) != length:
         raise ValueError("wrong length")
-    return body, rest[8 : 8 + int.from_bytes(rest[4:8], "little")] if rest.startswith(PATCH_MAGIC) else b""
+    if rest == order:
+        return body, b""
+    end = 8 + int.from_bytes(rest[4:8], "little") if rest.startswith(PATCH_MAGIC) else 0
+    if not rest.startswith(order, end) if order else rest.startswith(ORDER_START, end):
+        raise ValueError("it is the result for another order of a dict")
+    return body, rest[8:end]
+
+
+def _decompress(header: int, stored: bytes, length: int) -> tuple[bytes, bytes]:
+    """Returns the body and the frames after it."""
+    if stored[0] not in (header | ZSTD, header | LZ4) or not 0 < length <= VALUE_BYTES_MAX:
+        raise ValueError("unknown format")
+    if stored[0] & LZ4:
+        return lz4.block.decompress(stored[5:], uncompressed_size=length), b""
+    decompressor = zstd.ZstdDecompressor()
+    return decompressor.decompress(stored[5:], max_length=length + 1), decompressor.unused_data
+
+
+def order_frame(order: object) -> bytes:
+    return ORDER_START + hashlib.sha256(repr(order).encode()).digest()[:DIGEST_BYTES]
+
+
+def absence(header: int, order: bytes) -> bytes:
+    """Returns None with an order, for which a negative entry has no room."""
+    return bytes([header | ZSTD]) + bytes(4) + order
+
+
+def is_absence(stored: bytes) -> bool:
+    return stored.startswith(ABSENCE_START, 1) and bool(stored[0] & ZSTD)
 
 
 def stamped(stored: bytes, tags: Iterable[bytes]) -> bytes:
@@ -110,8 +140,3 @@ def _raw_frame(body: bytes) -> bytes:
         is_last = start + len(block) == len(body)
         parts += (len(block) << 3 | is_last).to_bytes(3, "little"), block
     return b"".join(parts)
-
-
-def _one_raw_block_start(length: int) -> bytes:
-    """The headers of a `_raw_frame` with one block."""
-    return RAW_FRAME_START + length.to_bytes(4, "little") + (length << 3 | 1).to_bytes(3, "little")

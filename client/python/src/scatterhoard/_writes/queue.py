@@ -93,7 +93,7 @@ class Queue:
         # A link knows its users by their near caches.
         self._user = NearCache(0, math.inf, Stats())
         self._link = Link.shared(route, runtime)
-        self._link.join(self._user)
+        self._link.join(self._user, b"")
 
     async def write(self, write: Write) -> None:
         # That thread has only one call, and a signal could leave the semaphore locked.

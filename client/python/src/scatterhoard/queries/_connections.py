@@ -6,8 +6,8 @@ from typing import Any
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from .._django.observers import Observer, observe
 from .._django.schemas import tenant_of
+from .._observers import Observer, observe
 from .._queries.core import unsupported
 from .._queries.drivers import ServedCursor
 from .._queries.sessions import Session, session_of

@@ -9,11 +9,7 @@ import functools
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
-from django.db.backends.signals import connection_created
-
-from .._statements import effect_of
 
 # Further methods of the drivers' cursors that run their first argument.
 STATEMENT_METHODS = "copy_expert", "executescript"
@@ -34,6 +30,9 @@ class Observer:
     def after(self) -> None:
         """Follows each statement, also a failed one."""
 
+    def committed(self) -> None:
+        """Follows a successful commit, and precedes `ended`."""
+
     def ended(self) -> None:
         """Follows each commit and rollback, also a failed one, and precedes the callbacks of `on_commit`."""
 
@@ -47,10 +46,18 @@ def observe(connection: BaseDatabaseWrapper, kind: type[T]) -> T:
     if (observers := vars(target).get("_scatterhoard_observers")) is None:
         observers = target._scatterhoard_observers = {}
         target._prepare_cursor = functools.partial(_prepare_cursor, target._prepare_cursor)
+        target._commit = functools.partial(_commit, target._commit, observers)
         for name in ("_commit", "_rollback"):
             setattr(target, name, functools.partial(_end, getattr(target, name), observers))
     observer: T = observers.get(kind) or observers.setdefault(kind, kind(connection))
     return observer
+
+
+def _commit(commit: Callable[[], object], observers: dict[type, Observer]) -> object:
+    result = commit()
+    for observer in observers.values():
+        observer.committed()
+    return result
 
 
 def _end(end: Callable[[], object], observers: dict[type, Observer]) -> object:
@@ -139,40 +146,3 @@ METHODS |= {"copy": _copy, "stream": _stream}
 @functools.lru_cache
 def _observed_class(wrapper: type, *methods: str) -> type:
     return type(wrapper.__name__, (ObservedCursor, wrapper), {it: METHODS[it] for it in methods})
-
-
-class Writing(Observer):
-    """Knows if the open transaction has written."""
-
-    def __init__(self, connection: BaseDatabaseWrapper) -> None:
-        super().__init__(connection)
-        # Its earlier statements are unknown.
-        self.has_written = _is_in_transaction(connection)
-
-    def before(self, sql: object) -> None:
-        if not self.has_written and _is_in_transaction(self.connection):
-            effect = effect_of(sql)
-            self.has_written = effect.writes or effect.calls
-
-    def ended(self) -> None:
-        self.has_written = False
-
-
-def observe_writes() -> None:
-    """Lets `is_writing` know the transactions of new connections from their start."""
-    connection_created.connect(_on_connect)
-    is_writing()
-
-
-def is_writing() -> bool:
-    """Returns true if this thread has an open transaction that has written, in any database."""
-    observers = [observe(it, Writing) for it in connections.all(initialized_only=True)]
-    return any(it.has_written and _is_in_transaction(it.connection) for it in observers)
-
-
-def _on_connect(connection: BaseDatabaseWrapper, **_: object) -> None:
-    observe(connection, Writing).ended()
-
-
-def _is_in_transaction(connection: BaseDatabaseWrapper) -> bool:
-    return connection.connection is not None and not connection.autocommit
