@@ -29,6 +29,7 @@ class Scenario:
     steps: list[tuple[int, str]] = field(default_factory=list)
     """With the numbers of their lines."""
     variants: list[str] = field(default_factory=lambda: [""])
+    mixes_languages: bool = True
 
     def casts(self, languages: list[str]) -> Iterator[dict[str, str]]:
         """Assigns languages to the processes: one to all, and then different ones."""
@@ -36,7 +37,7 @@ class Scenario:
         for index, language in enumerate(languages):
             if language in self.languages:
                 yield dict.fromkeys(names, language)
-                if len(names) > 1 and len(languages) > 1:
+                if self.mixes_languages and len(names) > 1 and len(languages) > 1:
                     yield dict(zip(names, itertools.cycle(languages[index:] + languages[:index])))
 
 
@@ -50,6 +51,9 @@ def parse(path: Path) -> list[Scenario]:
             scenarios.append(Scenario(path.name, text, list(COMMANDS)))
         elif text.startswith("only if A is "):
             scenarios[-1].languages = parse_languages(text.removeprefix("only if A is "))
+        elif text.startswith("only if all are one of "):
+            scenarios[-1].languages = parse_languages(text.removeprefix("only if all are one of "))
+            scenarios[-1].mixes_languages = False
         elif text.startswith("with EACH of "):
             scenarios[-1].variants = text.removeprefix("with EACH of ").split(" | ")
         else:

@@ -1,4 +1,5 @@
 // The driver of the package for Node.js, which must be built. ../README.md has the protocol.
+import { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter, on } from "node:events";
 import { createInterface } from "node:readline";
 import * as scatterhoard from "../../../client/js/dist/esm/index.js";
@@ -6,6 +7,8 @@ import * as scatterhoard from "../../../client/js/dist/esm/index.js";
 const caches = new Map();
 const addresses = new Map();
 const generators = new Map();
+const functions = new Map();
+const currentCall = new AsyncLocalStorage();
 const controllers = new Map();
 const inboxes = new EventEmitter();
 let loadersCount = 0;
@@ -42,6 +45,13 @@ async function createIds(cache, count) {
   return ids;
 }
 
+/** Returns the function of a cache, which has the options of its first call. It finds its caller in the context. */
+function functionOf({ cache }, refresh, options) {
+  const original = () => load(currentCall.getStore());
+  if (!functions.has(cache)) functions.set(cache, caches.get(cache).cached("f", original, { refresh, ...options }));
+  return functions.get(cache);
+}
+
 async function execute(command, signal) {
   const { args } = command;
   const cache = caches.get(command.cache);
@@ -62,6 +72,16 @@ async function execute(command, signal) {
       return inOrder(await cache.getOrLoadMany(args, loader, { ...options, signal }));
     case "load_refreshed":
       return cache.getOrLoadRefreshed(args[0], { everyMs, idleMs }, loader, options);
+    case "call":
+      return currentCall.run(command, functionOf(command, everyMs && { everyMs, idleMs }, options), args[0]);
+    case "invalidate_call":
+      return functionOf(command).invalidate(args[0]);
+    case "stop_refreshing_call":
+      return functionOf(command).stopRefreshing(args[0]);
+    case "get_result":
+      return cache.get(`f("${args[0]}")`);
+    case "set_result":
+      return cache.set(`f("${args[0]}")`, args[1]);
     case "get_many":
       return inOrder(await cache.getMany(args));
     case "invalidate":

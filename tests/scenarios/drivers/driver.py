@@ -7,6 +7,7 @@ import json
 import queue
 import sys
 import threading
+from contextvars import ContextVar
 from typing import Any
 
 import scatterhoard
@@ -21,6 +22,8 @@ COUNTS = (
 caches: dict[int, Any] = {}
 addresses: dict[int, list[str]] = {}
 generators: dict[int, Any] = {}
+functions: dict[int, Any] = {}
+current_call = ContextVar[Command]("current_call")
 tasks: dict[int, asyncio.Task[None]] = {}
 inboxes: dict[int, Any] = {}
 numbers = itertools.count()
@@ -74,6 +77,22 @@ async def load(call: Command, keys: list[str] | None = None) -> Any:
                 await answer(nested)
 
 
+def function_of(command: Command, options: dict[str, Any]) -> Any:
+    """Returns the function of a cache, which has the options of its first call. It finds its caller in the context."""
+
+    async def in_task(_argument: Any) -> Any:
+        return await load(current_call.get())
+
+    def in_thread(_argument: Any) -> Any:
+        return block_on(load(current_call.get()))
+
+    if command["cache"] not in functions:
+        refresh = scatterhoard.Refresh(options.pop("every"), options.pop("idle")) if "every" in options else None
+        decorate = caches[command["cache"]].cached(name="f", refresh=refresh, **options)
+        functions[command["cache"]] = decorate(in_task if IS_ASYNC else in_thread)
+    return functions[command["cache"]]
+
+
 async def execute(command: Command) -> Any:
     def loader(*keys: Any) -> Any:
         return load(command, *keys) if IS_ASYNC else block_on(load(command, *keys))
@@ -99,6 +118,17 @@ async def execute(command: Command) -> Any:
         case "load_refreshed":
             refresh = scatterhoard.Refresh(options.pop("every"), options.pop("idle"))
             return await done(cache.get_or_load_refreshed(*args, refresh, loader, **options))
+        case "call":
+            current_call.set(command)
+            return await done(function_of(command, options)(*args))
+        case "invalidate_call":
+            return await done(function_of(command, options).invalidate(*args))
+        case "stop_refreshing_call":
+            function_of(command, options).stop_refreshing(*args)
+        case "get_result":
+            return await done(cache.get(f'f:"{args[0]}"'))
+        case "set_result":
+            await done(cache.set(f'f:"{args[0]}"', args[1]))
         case "get_many":
             return list(map((await done(cache.get_many(args))).get, args))
         case "invalidate":

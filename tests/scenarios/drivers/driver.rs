@@ -110,6 +110,7 @@ async fn open(command: &Value) -> Result<Value, Reason> {
             "jitter" => cache.jitter(number),
             "near_bytes" => cache.near_bytes(number as u64),
             "not_found_ttl_ms" => cache.not_found_ttl(time),
+            "pending_invalidations_max" => cache.pending_invalidations_max(number as usize),
             "ttl_ms" => cache.ttl(time),
             "verify" => cache.verify(number),
             "verify_concurrency" => cache.verify_concurrency(number as usize),
