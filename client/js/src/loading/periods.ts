@@ -9,6 +9,8 @@ import { now, sleep } from "../runtime.js";
 
 /** Then all are forgotten, which costs each a request. */
 const NAMES_COUNT_MAX = 1 << 16;
+/** A value of the period can seem fresh for so much longer, as after a failover. */
+const CLOCK_ERROR_MS = 100;
 /** The shortest soft time to live. */
 const SOFT_MS_MIN = 1;
 
@@ -43,7 +45,7 @@ export class Periods {
 export async function acquireDue(levels: Levels, name: string, { lifetime, dueInMs, isUntraced }: DueOptions) {
   const lookups = await levels.acquire([name], { isUntraced });
   const lookup = lookups.get(name)!;
-  if (lookup.kind !== "hit" || lookup.isStale || lookup.usableMs <= Math.ceil(lifetime.periodMs!)) return lookups;
+  if (lookup.kind !== "hit" || lookup.isStale || lookup.usableMs <= lifetime.periodMs! + CLOCK_ERROR_MS) return lookups;
   const { stored, livesMs } = lookup;
   // The condition keeps this from undoing a write or an invalidation.
   if (stored)
