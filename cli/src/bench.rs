@@ -136,7 +136,10 @@ fn discover(
                 );
             }
             Err(error @ LoadError::Protocol(_)) => bail!("{server} is not a Redis port: {error}"),
-            result => return result.with_context(|| format!("cannot use {server}")),
+            result => {
+                let topology = result.with_context(|| format!("cannot use {server}"))?;
+                return Ok(topology.with_independent_requests());
+            }
         }
     }
     Err(failure.unwrap_or_else(|| anyhow!("{server} has no address")))

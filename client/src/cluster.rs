@@ -191,7 +191,8 @@ impl Cluster {
         self.run(Command::write("APPEND").key(key).arg(value)).await?.into_integer()
     }
 
-    /// Sends several commands, those for one node as a pipeline. Returns one result per command.
+    /// Sends several commands, those for one node as a pipeline. Returns one result per command. Commands for
+    /// different slots have no order.
     pub async fn run_many(&self, commands: Vec<Command>) -> Vec<Result<Value, Error>> {
         let replies = self.run_many_until(commands, self.request_deadline()).await;
         replies.into_iter().map(|reply| reply.map(|answer| answer.value)).collect()

@@ -322,6 +322,7 @@ impl NodeConnection {
             driver.await;
             drop(lost);
         });
+        live.declare_independence().await?;
         self.select_database(&mut live).await?;
         self.enable_tracking(&mut live).await.map_err(OpenError::Other)?;
         Ok(live)
@@ -370,6 +371,15 @@ impl NodeConnection {
 }
 
 impl Live {
+    /// Lets an any-key port execute the requests that share this connection side by side. Only those for one slot need their
+    /// order. The reply is ignored, because Redis and release 0.1.5 lack the command.
+    async fn declare_independence(&mut self) -> Result<(), OpenError> {
+        let mut command = redis::cmd("CLIENT");
+        command.arg("INDEPENDENT").arg("ON").set_no_response(true);
+        let sent = self.connection.send_packed_command(&command).await;
+        sent.map(drop).map_err(|error| OpenError::Other(error.to_string()))
+    }
+
     fn begin_request(&self, request_deadline: RequestDeadline) -> RequestStart {
         // The request may have waited for the connection.
         let at = request_deadline.start.max(self.opened);

@@ -271,6 +271,9 @@ impl AnyKeyReads {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum AnyKeyOrder {
+    /// In the sharded database as `Strict`, except that consecutive reads share a round. As `Partition` with
+    /// `divide-plain-multi`, and for a connection that has sent `CLIENT INDEPENDENT ON`.
+    Auto,
     /// Commands for one partition keep their order. Partitions proceed side by side, as with clients of Redis Cluster.
     Partition,
     /// All commands keep their order. A pipeline takes another round at each change of the partition.
@@ -280,6 +283,7 @@ pub enum AnyKeyOrder {
 impl AnyKeyOrder {
     const fn name(self) -> &'static str {
         match self {
+            Self::Auto => "auto",
             Self::Partition => "partition",
             Self::Strict => "strict",
         }

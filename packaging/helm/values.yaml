@@ -35,8 +35,9 @@ cluster:
   noevictionDatabases: []
   # With `standalone`: the database, 1 to 15, that is spread over all nodes. A running cluster needs `hoard shard`.
   shardedDatabase: null
-  # true or false: accept a MULTI with keys in several slots if it only writes, or only reads, strings. It is then not
-  # atomic. Default: true with shardedDatabase. `CONFIG SET divide-plain-multi` changes it in a running cluster.
+  # true or false: the sharded database is a cache of independent keys. Pipelines are then faster, and have no order between
+  # partitions. An MSET or a plain MULTI with keys in several slots is accepted, and not atomic.
+  # Default: true with shardedDatabase. `CONFIG SET divide-plain-multi` changes it in a running cluster.
   dividePlainMulti: null
 
 # Behave as a single Redis: port 6379 serves all keys, and transactions and scripts may use any keys.
@@ -127,8 +128,6 @@ sentinel:
   auth: true
 
 # Other settings of the nodes, for example [{name: HOARD_THREADS, value: "2"}].
-# In the sharded database 0, pipelined commands for different partitions have no order. For the order of Redis on the
-# any-key port, add {name: HOARD_ANY_KEY_ORDER, value: strict}.
 extraEnv: []
 # Other volumes of the nodes, for files that extraEnv names.
 extraVolumes: []

@@ -120,6 +120,10 @@ def three_nodes(run: Run) -> None:
         prepare(load, sharded)
         leader, follower, other = load.retry(lambda: by_role(cluster))
         load.run(Target(leader), SINGLE, [application_episodes.writes] * load.scaled(700), SMALL)
+        # First in the default order, without MSET. Then as a cache of independent keys.
+        ordered = [application_episodes.reads, application_episodes.writes, application_episodes.objects]
+        load.run(Target(sharded[0]), PIPELINED, ordered * load.scaled(60), SMALL)
+        load.retry(lambda: call(sharded[0], "CONFIG SET divide-plain-multi yes"))
         for endpoint, amount in (leader, 3.0), (follower, 2.0), (sharded[0], 0.5):
             load.lone_requests(Target(endpoint), amount)
         for target, amount in (
@@ -138,7 +142,7 @@ def three_nodes(run: Run) -> None:
 def files_and_tls(run: Run) -> None:
     """Nodes with data folders, encryption and a user. The first restarts from its files, and sends snapshots."""
     flags, tls = create_certificate(run.folder)
-    flags += ["--data-dir=data", "--fsync=everysec", "--maxmemory-policy=allkeys-lru"]
+    flags += ["--data-dir=data", "--fsync=everysec", "--maxmemory-policy=allkeys-lru", "--divide-plain-multi=yes"]
     with running(run.binary, run.folder / "files", 1, flags) as cluster:
         load = Load(cluster, run.random, run.scale)
         admin = Endpoint(cluster.nodes[0].any_key_port, tls=tls)

@@ -13,6 +13,9 @@ use crate::{Connection, LoadError, Session};
 /// Maximum number of nodes, so that a node and a client fit into one token of the event loop.
 pub(crate) const NODES_MAX: usize = 1024;
 
+/// Lets an any-key port of Scatterhoard execute commands for different partitions side by side.
+const INDEPENDENT: &[&[u8]] = &[b"CLIENT", b"INDEPENDENT", b"ON"];
+
 /// Index of a node: `[0, NODES_MAX)`. The index of an address stays the same during a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NodeIndex(pub(crate) usize);
@@ -29,6 +32,8 @@ pub struct Topology {
     names: BTreeMap<SocketAddr, String>,
     /// The node that reported the first map. It may own no slots.
     seed: SocketAddr,
+    /// True if each connection sends [`INDEPENDENT`].
+    is_independent: bool,
 }
 
 impl Topology {
@@ -46,6 +51,7 @@ impl Topology {
             session,
             tls: None,
             names: BTreeMap::new(),
+            is_independent: false,
         }
     }
 
@@ -53,6 +59,15 @@ impl Topology {
     #[must_use]
     pub fn with_tls(self, tls: Option<ClientTls>) -> Self {
         Self { tls, ..self }
+    }
+
+    /// Declares on each connection that its requests need no order, if the first server accepts that. It is asked on a
+    /// connection of its own, because some proxies close one after an unknown command.
+    #[must_use]
+    pub fn with_independent_requests(self) -> Self {
+        let is_independent = !self.is_cluster()
+            && self.connect(self.seed).and_then(|mut it| it.call(INDEPENDENT)).is_ok();
+        Self { is_independent, ..self }
     }
 
     /// Returns the cluster of a server, or only the server if it does not support `CLUSTER SLOTS`.
@@ -125,7 +140,13 @@ impl Topology {
     /// # Errors
     /// As [`Connection::open`].
     pub fn connect(&self, node: SocketAddr) -> Result<Connection, LoadError> {
-        Connection::open_as(node, &self.name(node), &self.session, self.tls.as_ref())
+        let mut connection =
+            Connection::open_as(node, &self.name(node), &self.session, self.tls.as_ref())?;
+        match self.is_independent.then(|| connection.call(INDEPENDENT)) {
+            // Another server may have an earlier release.
+            None | Some(Ok(_) | Err(LoadError::Rejected { .. })) => Ok(connection),
+            Some(Err(error)) => Err(error),
+        }
     }
 
     fn name(&self, node: SocketAddr) -> String {

@@ -32,18 +32,20 @@ fn describe(settings: &DatabaseSettings) -> String {
     let Some(number) = settings.sharded_database else {
         return "the any-key port has no sharded database; `hoard shard N` adds one\n".to_owned();
     };
-    let transactions = match settings.divide_plain_multi {
+    let choice = match settings.divide_plain_multi {
         true => {
-            "a MULTI that only writes, or only reads, strings is divided, and not atomic (divide-plain-multi yes)"
+            "a pipeline keeps its order only within a partition\n\
+             - MSET, and a MULTI that only writes, or only reads, strings, are divided, and not atomic (divide-plain-multi yes)"
         }
         false => {
-            "every MULTI gets -CROSSSLOT, also set_many of cache libraries (divide-plain-multi no)"
+            "a pipeline keeps its order, and takes a round at each change of the partition\n\
+             - MSET and every MULTI get -CROSSSLOT, also set_many of cache libraries (divide-plain-multi no)"
         }
     };
     format!(
         "database {number} is sharded: it grows with the cluster. There, for keys in several slots:\n\
-         - MSET, MGET, DEL and FLUSHDB are not atomic, and a pipeline keeps its order only within a partition\n\
-         - {transactions}\n\
+         - MGET, DEL and FLUSHDB are not atomic\n\
+         - {choice}\n\
          - scripts and other atomic operations get -CROSSSLOT, so keep job queues in another database\n"
     )
 }

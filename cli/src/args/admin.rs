@@ -151,8 +151,8 @@ pub(crate) struct ShardArgs {
     #[arg(value_name = "N")]
     pub(crate) database: Option<BoundedInt<0, 15>>,
 
-    /// Accept a MULTI with keys in several slots if it only writes, or only reads, strings, as cache libraries send it.
-    /// It is then not atomic [default: yes; unchanged if N is sharded already]
+    /// It is a cache of independent keys: pipelines have no order between partitions, and an MSET or a plain MULTI with
+    /// keys in several slots is accepted, and not atomic [default: yes; unchanged if N is sharded already]
     #[arg(long, value_name = "yes|no", value_parser = ["yes", "no"], hide_possible_values = true, requires = "database")]
     pub(crate) divide_plain_multi: Option<String>,
 

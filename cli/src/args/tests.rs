@@ -134,8 +134,8 @@ fn the_help_contains_the_defaults() {
     check("--near-max-staleness", format!("{}ms", config.near_staleness_max.as_millis()));
     assert_eq!(config.any_key_reads, AnyKeyReads::Leader);
     check("--any-key-reads", "leader".to_owned());
-    assert_eq!(config.any_key_order, AnyKeyOrder::Partition);
-    check("--any-key-order", "partition".to_owned());
+    assert_eq!(config.any_key_order, AnyKeyOrder::Auto);
+    check("--any-key-order", "auto".to_owned());
     check("--roles", "all-masters".to_owned());
     check("--max-clients", config.clients_max.to_string());
     check("--script-timeout", seconds(config.script_timeout));

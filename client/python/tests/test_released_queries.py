@@ -38,7 +38,8 @@ class Installation:
         self.execute(RECORDED_VERSIONS, [json.dumps(RECORDED["versions"])])
 
     def restore_keys(self):
-        self.client.mset({key: bytes.fromhex(it) for key, it in RECORDED["keys"].items()})
+        for key, value in RECORDED["keys"].items():
+            self.client.set(key, bytes.fromhex(value))
 
     def run(self, *actions):
         """Returns the result of each `read`."""

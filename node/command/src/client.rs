@@ -50,6 +50,11 @@ pub enum ClientCommand<'a> {
         /// `on`
         on: bool,
     },
+    /// `CLIENT INDEPENDENT on|off`: commands for different partitions need not keep their order.
+    Independent {
+        /// `on`
+        on: bool,
+    },
     /// `CLIENT REPLY`
     Reply(ReplyMode),
     /// `CLIENT PAUSE milliseconds [WRITE|ALL]`

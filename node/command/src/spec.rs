@@ -266,6 +266,12 @@ impl CommandSpec {
         self.flags.has(Flag::NoAuth)
     }
 
+    /// Returns true if no rule of a user restricts the command. `CLIENT INDEPENDENT` gives no access, and libraries send it for
+    /// users whose rules list only the commands that they need.
+    pub(crate) fn needs_no_permission(&self) -> bool {
+        self.is_allowed_before_auth() || self.name == "client|independent"
+    }
+
     /// Returns true if the command is accepted during the first import: as in Redis, but no administration.
     #[must_use]
     pub const fn is_allowed_when_loading(&self) -> bool {

@@ -634,13 +634,16 @@ declare_settings! {
             scope: Scope::Creation(Some("hoard shard")),
             stored: |map| map.databases.sharded_number,
         },
-        /// For a new cluster: true if the any-key port divides plain transactions with keys in several slots.
+        /// For a new cluster: true if the keys of the sharded database are independent. The any-key port then divides `MSET` and
+        /// plain transactions with keys in several slots, and keeps the order of a pipeline only within a partition.
         divide_plain_multi: bool = false => {
             format: YesNo,
             flag: Flag {
                 name: "divide-plain-multi", value: "yes|no", section: Section::Bootstrap,
-                help: "yes or no: on --any-key, accept a MULTI with keys in several slots if it only writes, \
-                       or only reads, strings. Like MSET, it is then not atomic. CONFIG SET changes it later",
+                help: "yes or no: the sharded database is a cache of independent keys. --any-key then runs \
+                       pipelines faster, without an order between partitions. It also accepts an MSET, or a \
+                       MULTI that only writes or only reads strings, with keys in several slots; these are not \
+                       atomic. CONFIG SET changes it later",
             },
             scope: Scope::Cluster(|it| ClusterChange::Databases(DatabaseChange::DividePlainMulti(it.divide_plain_multi))),
             stored: |map| map.databases.divides_plain_multi,
@@ -663,13 +666,13 @@ declare_settings! {
         #[doc(hidden)]
         rejoins: Option<(ClusterId, Vec<SocketAddr>)> = None,
         /// Order in which the commands of one connection to the any-key port take effect.
-        any_key_order: AnyKeyOrder = AnyKeyOrder::Partition => {
-            format: OneOf(&[AnyKeyOrder::Partition, AnyKeyOrder::Strict], AnyKeyOrder::name),
+        any_key_order: AnyKeyOrder = AnyKeyOrder::Auto => {
+            format: OneOf(&[AnyKeyOrder::Auto, AnyKeyOrder::Partition, AnyKeyOrder::Strict], AnyKeyOrder::name),
             flag: Flag {
-                name: "any-key-order", value: "partition|strict", section: Section::Clients,
-                help: "Order of the commands of a pipeline on --any-key: partition (only those for the same \
-                       partition keep their order) or strict (all do; each change of the partition takes \
-                       another round)",
+                name: "any-key-order", value: "auto|partition|strict", section: Section::Clients,
+                help: "Order of the commands of a pipeline on --any-key: strict (all keep their order; each change \
+                       of the partition takes another round), partition (only those for the same partition \
+                       do) or auto (all but consecutive reads do; as partition with --divide-plain-multi yes)",
             },
         },
         /// Folder with more authorities of clients, under the names that `openssl rehash` gives.

@@ -94,6 +94,8 @@ pub(super) struct ConnectionState {
     caching: bool,
     /// The client accepts reads with bounded staleness from the near cache.
     near: bool,
+    /// The client has declared that its commands for different partitions need no order.
+    pub(super) is_independent: bool,
     subscriptions: pubsub::Subscriptions,
     /// The client has a subscription.
     subscribed: bool,
@@ -153,6 +155,7 @@ impl ConnectionState {
             tracker: None,
             caching: false,
             near,
+            is_independent: false,
             subscriptions: pubsub::Subscriptions::default(),
             subscribed: false,
             database: Database::ZERO,

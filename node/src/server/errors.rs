@@ -13,7 +13,7 @@ use crate::server::buffer::BudgetExceeded;
 
 const NOT_DIVIDED: &str = "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an \
     unsharded database (by default, SELECT 1; with --standalone, 0). \
-    If the transaction need not be atomic, as in a cache: CONFIG SET divide-plain-multi yes";
+    If the keys need neither atomicity nor order, as in a cache: CONFIG SET divide-plain-multi yes";
 
 const NOT_PLAIN: &str = "Keys in request don't hash to the same slot. Give them a common {hash tag}, or use an \
     unsharded database (by default, SELECT 1; with --standalone, 0). \
@@ -33,7 +33,7 @@ pub(crate) enum ErrorReply {
     ClusterDown,
     /// The keys are in several slots. No effect.
     CrossSlot,
-    /// The same for a transaction that `divide-plain-multi` would divide.
+    /// The same for an `MSET` or a transaction that `divide-plain-multi` would divide.
     NotDivided,
     /// The same for a transaction that it does not divide.
     NotPlain,

@@ -27,6 +27,8 @@ pub(crate) struct RequestContext {
     /// True while an earlier message of the client is not sent yet. A script or transaction that publishes is then rolled
     /// back, and retried after that message.
     pub(crate) follows_message: bool,
+    /// True after `CLIENT INDEPENDENT ON`.
+    pub(crate) is_independent: bool,
     /// Set if another node has forwarded the commands.
     pub(crate) peer: Option<Arc<Forwarder>>,
 }
@@ -44,8 +46,16 @@ pub(crate) struct Forwarder {
 impl RequestContext {
     /// The context of a client without options.
     pub(crate) fn new(port: Origin, selected: Database, protocol: Protocol) -> Self {
-        let (origin, requester) = (port.in_database(selected), Requester::default());
-        Self { origin, port, selected, protocol, requester, follows_message: false, peer: None }
+        Self {
+            origin: port.in_database(selected),
+            port,
+            selected,
+            protocol,
+            requester: Requester::default(),
+            follows_message: false,
+            is_independent: false,
+            peer: None,
+        }
     }
 
     pub(crate) fn with_database(self, selected: Database) -> Self {

@@ -15,6 +15,8 @@ table! { Connection;
         getredir [NoScript Loading Stale]
             "6.0.0" "Returns the connection that receives the invalidations for this one";
         id [NoScript Loading Stale] "5.0.0" "Returns the id of this connection";
+        independent "ON|OFF" [NoScript Loading Stale AllowBusy]
+            "0.1.6" "Sets whether commands of this connection for different partitions may overtake each other";
         info [NoScript Loading Stale] "6.2.0" "Returns information about this connection" tips nondeterministic_output;
         kill "ip:port|<ID client-id|TYPE <NORMAL|MASTER|REPLICA|PUBSUB>|USER username|ADDR ip:port|LADDR ip:port|SKIPME <YES|NO>|MAXAGE maxage> ..."
             [Admin NoScript Loading Stale] "2.4.0" "Closes connections" complexity "O(n) in the number of connections";
@@ -54,6 +56,7 @@ parsers! { request;
     info => client(ClientCommand::Info);
     getname => client(ClientCommand::GetName);
     setname => client(ClientCommand::SetName { name: valid_name(request.word(2))? });
+    independent => client(ClientCommand::Independent { on: on_or_off(request.word(2))? });
     near => client(ClientCommand::Near { on: on_or_off(request.word(2))? });
     no_evict => client(ClientCommand::NoEvict { on: on_or_off(request.word(2))? });
     no_touch => client(ClientCommand::NoTouch { on: on_or_off(request.word(2))? });

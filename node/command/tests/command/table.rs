@@ -109,6 +109,7 @@ fn entries_are_those_of_redis() {
             "bf.madd",
             "bf.mexists",
             "bf.reserve",
+            "client|independent",
             "client|near",
             "client|no-touch",
             "client|setinfo",

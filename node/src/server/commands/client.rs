@@ -91,6 +91,10 @@ impl ConnectionState {
             ClientCommand::Caching { yes } => self.set_caching(yes, &mut reply),
             ClientCommand::TrackingInfo => self.put_tracking(&mut reply),
             ClientCommand::Near { on } => self.set_near(on, &mut reply),
+            ClientCommand::Independent { on } => {
+                self.is_independent = on;
+                reply.ok();
+            }
             ClientCommand::GetRedirect => {
                 reply.integer(self.tracker.as_ref().map_or(-1, |it| it.redirect_id()));
             }

@@ -213,6 +213,7 @@ impl ConnectionState {
         self.client.set_no_touch(false);
         self.disable_tracking();
         self.near = uses_near_cache(&self.core, self.origin);
+        self.is_independent = false;
         self.stop_monitor(out).await;
         self.reset_subscriptions(out).await;
         self.transaction = Transaction::default();

@@ -378,7 +378,7 @@ async fn every_error_reply_is_counted() {
     // Rejected before a proposal, both alone and in the middle of a pipeline.
     check(alone.listen, &[("SET k 1", FEW)]).await;
     check(alone.listen, &[("GET k", "$-1"), ("SET k 2", FEW), ("MGET a b", CROSS_SLOT)]).await;
-    check(alone.any_key, &[("MSET a 1 b 2", FEW), ("MSETNX a 1 b 2", CROSS_SLOT)]).await;
+    check(alone.any_key, &[("DEL a b", FEW), ("MSETNX a 1 b 2", CROSS_SLOT)]).await;
     assert_eq!(errors(alone.listen).await, ["CROSSSLOT:count=2", "NOREPLICAS:count=3"]);
     alone.shutdown().await;
 

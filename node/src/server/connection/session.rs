@@ -331,6 +331,7 @@ impl Session {
         let context = &mut self.batch.round.context;
         (context.origin, context.selected) = (self.control.origin(), self.control.database());
         context.protocol = self.control.protocol();
+        context.is_independent = self.control.is_independent;
         self.batch.begin_at(now);
     }
 

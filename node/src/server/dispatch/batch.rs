@@ -4,9 +4,9 @@
 //! leader. [`Batch::finish`] starts all partitions side by side, and writes the replies in the order of the requests.
 //! Commands that were not executed go into further batches (`retry.rs`).
 //!
-//! The commands of one partition are executed in their order. Between partitions there is none, because each change would
-//! cost a round. After a *fence*, or with `--any-key-order strict`, a batch takes commands for only one partition, so the
-//! order is complete.
+//! The commands of one partition are executed in their order. Between the partitions of one batch there is none. So by
+//! default, a batch of the any-key port takes either only reads, or commands for only one partition ([`Intake`]). If the
+//! keys are declared independent, it takes all commands up to a *fence*.
 
 mod execute;
 mod holds;
@@ -129,6 +129,8 @@ struct Lane {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Intake {
     AnyPartition,
+    /// Reads for any partition. A write joins only reads of its own partition, and makes this `OnePartition`.
+    Reads,
     OnePartition,
     Nothing,
 }
@@ -239,14 +241,36 @@ impl Batch {
         self.database = context.database(&self.routes);
         self.round.wall = core.shared.wall.time_at(now);
         self.round.now = now;
-        self.intake = if self.is_strict() { Intake::OnePartition } else { Intake::AnyPartition };
+        self.intake = self.first_intake();
         self.round.context.follows_message &= self.round.context.peer.is_some();
         self.holds.begin_batch();
     }
 
-    fn is_strict(&self) -> bool {
+    /// The intake of an empty batch, which gives the commands of this client their order.
+    fn first_intake(&self) -> Intake {
         let Round { core, context, .. } = &self.round;
-        core.shared.config.any_key_order == AnyKeyOrder::Strict && context.origin == Origin::AnyKey
+        if context.origin != Origin::AnyKey {
+            return Intake::AnyPartition;
+        }
+        let is_independent = || {
+            context.is_independent
+                || self.routes.cluster_map().is_some_and(|map| map.databases.divides_plain_multi)
+        };
+        match core.shared.config.any_key_order {
+            AnyKeyOrder::Strict => Intake::OnePartition,
+            AnyKeyOrder::Auto if self.database.is_sharded() && !is_independent() => Intake::Reads,
+            AnyKeyOrder::Auto | AnyKeyOrder::Partition => Intake::AnyPartition,
+        }
+    }
+
+    /// Returns true if a request may be executed side by side with commands for other partitions.
+    #[inline]
+    fn may_share_round(&self, request: Request<'_>) -> bool {
+        match self.intake {
+            Intake::AnyPartition => true,
+            Intake::Reads => request.effect() == Effect::Reads,
+            Intake::OnePartition | Intake::Nothing => false,
+        }
     }
 
     /// Memory for the replies and writes of the batch.
@@ -382,11 +406,12 @@ impl Batch {
         };
         let lane = self.lanes.iter().position(|lane| lane.partition == route.id);
         let run = self.runs.iter().position(|run| run.partition.id == route.id);
-        if self.intake != Intake::AnyPartition
-            && lane.or(run).is_none()
-            && self.runs.len() + self.lanes.len() > 0
-        {
-            return Queued::FinishFirst;
+        if !self.may_share_round(request) {
+            let own_count = usize::from(lane.is_some()) + usize::from(run.is_some());
+            if self.runs.len() + self.lanes.len() > own_count {
+                return Queued::FinishFirst;
+            }
+            self.intake = self.intake.max(Intake::OnePartition);
         }
         self.round.tries_count += 1;
         if self.round.request_prefault(position.len()) {

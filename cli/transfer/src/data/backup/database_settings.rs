@@ -50,7 +50,11 @@ pub(super) fn restore(
         Some(0) | None => false,
     };
     if has_same_number && saved.divide_plain_multi && !present.divide_plain_multi {
-        set("divide-plain-multi", "yes", "plain transactions were divided, and now need one slot")?;
+        set(
+            "divide-plain-multi",
+            "yes",
+            "MSET and plain transactions were divided, and now need one slot",
+        )?;
     }
     let protected =
         BTreeSet::from_iter(saved.noeviction_databases.iter().chain(&present.noeviction_databases));

@@ -142,6 +142,11 @@ impl Connection {
         Ok(())
     }
 
+    /// Lets a node execute commands for different partitions side by side. Release 0.1.5 refuses that, and does it anyway.
+    pub(super) fn declare_independence(&mut self) -> Result<(), Failure> {
+        self.send(&Pipeline::of(&[b"CLIENT", b"INDEPENDENT", b"ON"])).map(drop)
+    }
+
     /// Sends commands that can be repeated, until none of them has a temporary error.
     pub(crate) fn query(&mut self, pipeline: &Pipeline) -> Result<Replies, Failure> {
         let mut retries = Retries::default();

@@ -63,6 +63,7 @@ impl Sink {
     pub(super) fn new(nodes: Vec<Endpoint>, mut connection: Connection) -> anyhow::Result<Self> {
         let value_bytes_max =
             server_info::setting(&mut connection, "proto-max-bulk-len")?.parse()?;
+        connection.declare_independence()?;
         Ok(Self {
             nodes,
             connection: Some(connection),
@@ -404,6 +405,7 @@ impl Sink {
         self.nodes.rotate_left(1);
         self.failures_count = 0;
         let mut connection = Connection::open(&self.nodes[0])?;
+        connection.declare_independence()?;
         if self.database != 0 {
             connection.select(self.database)?;
         }

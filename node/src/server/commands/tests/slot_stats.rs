@@ -92,7 +92,7 @@ async fn each_command_of_the_sharded_database_is_counted_once() {
                        return redis.call('set', KEYS[1], #s)\" 1 b";
     let cases: [(_, &[&str], &[_]); 7] = [
         (node.listen, &["SET a 1", "GET a", "INCR a", "MGET a {a}2", "PING"], &[(A, 4)]),
-        (node.any_key, &["MSET a 1 b 2", "MGET a {a}2 c"], &[(B, 1), (C, 1), (A, 2)]),
+        (node.any_key, &["UNLINK {a}3 b", "MGET a {a}2 c"], &[(B, 1), (C, 1), (A, 2)]),
         (node.listen, &["WATCH a", "MULTI", "INCR a", "PING", "GET a", "EXEC"], &[(A, 3)]),
         (node.any_key, &["EVAL \"return redis.call('get', 'c')\" 0"], &[(C, 1)]),
         (node.listen, &[long_script], &[(B, 2)]),

@@ -43,7 +43,7 @@ impl Batch {
                 self.messages.push_back(Message { kind, channel, payload });
                 self.round.writes_bytes += position.len();
                 self.round.context.follows_message = true;
-                if self.is_strict() {
+                if self.first_intake() != Intake::AnyPartition {
                     self.intake = Intake::Nothing;
                 }
                 self.push(position, PartKind::Message)

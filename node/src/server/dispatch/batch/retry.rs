@@ -341,7 +341,7 @@ impl Backlog {
     fn fill_batch(&mut self, window: usize, buffer: &[u8]) -> Vec<(Entry, usize)> {
         let (batch, mut taken) = (&mut self.batch, Vec::new());
         batch.begin();
-        batch.intake = self.intake;
+        batch.intake = batch.intake.max(self.intake);
         while taken.len() < window
             && !batch.is_full()
             && let Some(entry) = self.entries.front()

@@ -1,6 +1,6 @@
 //! Commands with keys in several slots of the sharded database, on the any-key port: divides them into one piece for each
 //! partition, and merges the replies. Each piece is atomic, the whole command is not. The same holds for a plain
-//! [transaction].
+//! [transaction]. Programs rely on the atomicity of that and of `MSET`, so both need `divide-plain-multi`.
 //!
 //! A write is a fence, so that a later command for another partition cannot overtake one of its pieces.
 
@@ -175,6 +175,14 @@ impl Batch {
             _ if origin == Origin::Cluster => {
                 return self.put_rejection(position, &ErrorReply::CrossSlot);
             }
+            // The node of the client decides: the map of a leader may be older.
+            Request::Command(_, Command::Write(write))
+                if matches!(write.division(), Some(Division::Paired(..)))
+                    && origin == Origin::AnyKey
+                    && !self.round.core.divides_plain_multi() =>
+            {
+                return self.put_rejection(position, &ErrorReply::NotDivided);
+            }
             Request::Command(_, command) if divisible_keys(command).is_some() => {
                 (request.effect(), position.len())
             }
@@ -199,8 +207,8 @@ impl Batch {
             self.intake = Intake::Nothing;
             return self.push(position, PartKind::Postponed);
         }
-        let is_ordered = self.intake != Intake::AnyPartition;
-        if is_ordered && !self.parts.is_empty() {
+        let next_intake = if self.may_share_round(request) { self.intake } else { Intake::Nothing };
+        if next_intake == Intake::Nothing && !self.parts.is_empty() {
             return Queued::FinishFirst;
         }
         self.round.tries_count += 1;
@@ -209,7 +217,7 @@ impl Batch {
         }
         (self.intake, self.round.tries_count) = (Intake::AnyPartition, 0);
         self.add_pieces(routes, request, effect, by_slot);
-        self.intake = if is_ordered { Intake::Nothing } else { Intake::AnyPartition };
+        self.intake = next_intake;
         Queued::Added
     }
 

@@ -110,7 +110,9 @@ async fn a_read_with_an_expired_lease_does_not_see_later_writes_and_is_counted_o
 async fn a_too_large_reply_is_rejected_before_it_is_copied() {
     let node = node().await;
     let value = vec![b'v'; 8 << 20];
-    assert_eq!(done(&node, &[b"MSET", b"k", &value, b"a", &value]).await, b"+OK\r\n");
+    for key in [b"k", b"a"] {
+        assert_eq!(done(&node, &[b"SET", key, &value]).await, b"+OK\r\n");
+    }
     let mut args = vec![&b"k"[..]; 101];
     args[0] = b"MGET";
     let error = b"-ERR the reply would be too large, request less data at once\r\n";

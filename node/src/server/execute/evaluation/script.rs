@@ -38,7 +38,7 @@ const MONITORED_BYTES_MAX: usize = 4 << 20;
 const LOGGED_BYTES_MAX: usize = 1024;
 
 impl Evaluator<'_> {
-    /// With `divide-plain-multi`, programs for a single server use the sharded database. So their script *must* be rolled back if
+    /// Programs for a single server use the sharded database on the any-key port. So their script *must* be rolled back if
     /// it ends with the error for another slot. Otherwise it pops a job, fails to store it, and loses it.
     pub(super) fn run_script(
         &mut self,
@@ -56,7 +56,6 @@ impl Evaluator<'_> {
         if self.has_crossed_slots
             && is_cross_slot_error(&out[start..])
             && self.origin != Origin::Cluster
-            && self.core.divides_plain_multi()
         {
             self.draft.roll_back(size);
             self.messages.truncate(messages_count);

@@ -70,6 +70,7 @@ impl Settings {
             ClientCommand::Reply(ReplyMode::Skip) => self.skips_next = !self.is_muted,
             ClientCommand::SetInfo { .. }
             | ClientCommand::Caching { .. }
+            | ClientCommand::Independent { .. }
             | ClientCommand::NoEvict { .. }
             | ClientCommand::NoTouch { .. } => out.ok(),
             ClientCommand::List(_)
