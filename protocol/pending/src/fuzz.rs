@@ -102,7 +102,7 @@ mod tests {
         let name = |name| Identifier::new(name).unwrap();
         let column = |column, operation| Operation::Column { column: name(column), operation };
         let parameters =
-            vec![Value::Null, true.into(), 1.5.into(), vec![0, 255].into(), Value::Timestamp(1)];
+            vec![Value::Null, true.into(), 1.5.into(), vec![0_u8, 255].into(), Value::Timestamp(1)];
         let statement = Statement { sql: "DELETE FROM posts WHERE id = ?".to_owned(), parameters };
         let operations = [
             column("likes", ColumnOperation::Add(1)),

@@ -49,6 +49,16 @@ impl Json {
         if is_number || is_plain_text { self } else { Self(self.parsed().to_text()) }
     }
 
+    /// Creates an array. `write` appends an element as a valid document.
+    pub(crate) fn list<T>(elements: &[T], write: impl Fn(&mut String, &T)) -> Self {
+        let mut text = "[".to_owned();
+        for (position, element) in elements.iter().enumerate() {
+            text += if position > 0 { "," } else { "" };
+            write(&mut text, element);
+        }
+        Self(text + "]")
+    }
+
     pub(crate) fn empty_list() -> Self {
         Self("[]".to_owned())
     }

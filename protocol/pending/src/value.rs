@@ -1,7 +1,7 @@
 //! Values of columns, keys and parameters.
 
 use crate::codec::{InvalidEncoding, Reader, put_bytes};
-use crate::json::Json;
+use crate::json::{Json, write_text};
 use crate::sizes::{VALUE_BYTES, heap_bytes};
 
 /// A value as the application passed it. It reaches the database without any conversion: `Int(17)` and `Text("17")`
@@ -120,23 +120,18 @@ impl From<bool> for Value {
     }
 }
 
-impl From<i64> for Value {
-    fn from(value: i64) -> Self {
-        Self::Int(value)
-    }
+/// An integer beyond 64 bits with a sign becomes its digits as a text, which the database parses for the type that it needs.
+macro_rules! from_integers {
+    ($($type:ty),*) => {
+        $(impl From<$type> for Value {
+            fn from(value: $type) -> Self {
+                value.try_into().ok().map_or_else(|| Self::Text(value.to_string()), Self::Int)
+            }
+        })*
+    };
 }
 
-impl From<i32> for Value {
-    fn from(value: i32) -> Self {
-        Self::Int(value.into())
-    }
-}
-
-impl From<u32> for Value {
-    fn from(value: u32) -> Self {
-        Self::Int(value.into())
-    }
-}
+from_integers!(i16, i32, i64, u16, u32, u64, usize);
 
 impl From<f64> for Value {
     fn from(value: f64) -> Self {
@@ -154,6 +149,36 @@ impl From<String> for Value {
     fn from(value: String) -> Self {
         Self::Text(value)
     }
+}
+
+impl From<&String> for Value {
+    fn from(value: &String) -> Self {
+        Self::Text(value.clone())
+    }
+}
+
+/// Lists become arrays of JSON. Not those of `i32`: `vec![0, 255]` would have that type, but may mean bytes.
+macro_rules! from_lists {
+    ($($type:ty => $write:expr),*) => {
+        $(impl From<&[$type]> for Value {
+            fn from(elements: &[$type]) -> Self {
+                Self::Json(Json::list(elements, $write))
+            }
+        }
+
+        impl From<Vec<$type>> for Value {
+            fn from(elements: Vec<$type>) -> Self {
+                elements[..].into()
+            }
+        })*
+    };
+}
+
+from_lists! {
+    i64 => |out, number| out.push_str(&number.to_string()),
+    u64 => |out, number| out.push_str(&number.to_string()),
+    String => |out, text| write_text(out, text),
+    &str => |out, text| write_text(out, text)
 }
 
 impl From<Vec<u8>> for Value {
