@@ -6,16 +6,14 @@
 //!
 //! ```no_run
 //! # async fn store(user: &str) {}
-//! # async fn example() -> Result<(), scatterhoard_client::Error> {
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use scatterhoard_client::bloom::BloomGuard;
 //! use scatterhoard_client::level::{HoardLevel, LevelConfig};
 //!
 //! let level = HoardLevel::connect(LevelConfig::new(["127.0.0.1:7001"])).await?;
 //! let guard = BloomGuard::new(level, "users:there");
-//! // Once: create a filter for a million items (1% false positives), add all existing items, seal it.
-//! guard.reserve(1_000_000, 0.01).await?;
-//! guard.add_many(["ann", "bob"]).await?;
-//! guard.seal().await?;
+//! // At each start: a filter for a million items, with 1% false positives, and all existing items.
+//! guard.ensure(1_000_000, 0.01, async || std::io::Result::Ok(["ann", "bob"])).await?;
 //! // Add every new item to the filter before you store it.
 //! guard.add("eve").await?;
 //! store("eve").await;
@@ -37,7 +35,8 @@
 //! would report every item as absent. So a filter is used only after it is [sealed](BloomGuard::seal).
 //! Sealing adds eight marker items; each query checks them together with its own items, in the same atomic
 //! command. If one of them is missing, no item is reported as absent. The probability that an unsealed filter
-//! contains all eight is that of eight simultaneous false positives: 1 in 10¹⁶ at an error rate of 1%.
+//! contains all eight is that of eight simultaneous false positives: 1 in 10¹⁶ at an error rate of 1%. A query without
+//! the seal is logged and counted, and a guard that knows its [source](BloomGuard::ensure) fills the filter again.
 //!
 //! *The local negative cache* stores absent items, each with the [`Validator`] of the reply. The validator
 //! belongs to the filter's key, as if the item were a cached value of that key. Any addition that changes the
@@ -46,7 +45,8 @@
 //! request is sent and again after the reply; replies to queries in flight at that time are not cached.
 //!
 //! *Required order*: add the item to the filter, wait for the reply, then store the item. Then every item
-//! that a reader can load from the source has an acknowledged addition.
+//! that a reader can load from the source has an acknowledged addition. If the filter can be refilled, add the item
+//! again after you have stored it: a fill may have read the source in between.
 //!
 //! # Cached answers instead of bits
 //!
@@ -77,6 +77,7 @@ use crate::{Clock, Cluster, Command, Error, Value};
 
 mod key_guard;
 mod negative_cache;
+mod refill;
 #[cfg(any(test, feature = "suite"))]
 pub mod suite;
 #[cfg(test)]
@@ -84,6 +85,8 @@ mod tests;
 
 pub use key_guard::KeyGuard;
 use negative_cache::NegativeCache;
+pub use refill::FillError;
+use refill::Refill;
 
 /// Marker items of a sealed filter.
 const SEAL_ITEMS: [&[u8]; 8] = [
@@ -124,6 +127,25 @@ pub trait FilterBackend: Send + Sync + 'static {
         items: &'a [Bytes],
     ) -> BoxFuture<'a, Result<Vec<bool>, Error>>;
 
+    /// As [`Self::add`], but a missing filter is created with this size. The default calls [`Self::reserve`] first.
+    ///
+    /// # Errors
+    /// As [`Self::add`].
+    fn insert<'a>(
+        &'a self,
+        filter: &'a [u8],
+        size: FilterSize,
+        items: &'a [Bytes],
+    ) -> BoxFuture<'a, Result<Vec<bool>, Error>> {
+        async move {
+            match self.reserve(filter, size.capacity, size.error_rate).await {
+                Ok(()) | Err(Error::Refused { .. }) => self.add(filter, items).await,
+                Err(error) => Err(error),
+            }
+        }
+        .boxed()
+    }
+
     /// Creates a filter with this capacity and this rate of false positives.
     ///
     /// # Errors
@@ -144,6 +166,15 @@ pub trait FilterBackend: Send + Sync + 'static {
     fn record_filter_hit(&self, validator: &Validator, filter: &[u8]) {
         let _ = (validator, filter);
     }
+}
+
+/// Size of a new filter.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct FilterSize {
+    /// Number of items from which it grows.
+    pub capacity: u32,
+    /// Rate of false positives.
+    pub error_rate: f64,
 }
 
 /// Reply of a filter.
@@ -177,6 +208,15 @@ impl FilterBackend for Cluster {
         async move { parse_flags(self.run(add_command(filter, items)).await?) }.boxed()
     }
 
+    fn insert<'a>(
+        &'a self,
+        filter: &'a [u8],
+        size: FilterSize,
+        items: &'a [Bytes],
+    ) -> BoxFuture<'a, Result<Vec<bool>, Error>> {
+        async move { parse_flags(self.run(insert_command(filter, size, items)).await?) }.boxed()
+    }
+
     fn reserve<'a>(
         &'a self,
         filter: &'a [u8],
@@ -200,6 +240,14 @@ pub(crate) fn exists_command(filter: &[u8], items: &[Bytes]) -> Command {
 /// Creates the command that adds items.
 pub(crate) fn add_command(filter: &[u8], items: &[Bytes]) -> Command {
     items.iter().fold(Command::write("BF.MADD").key(filter), Command::arg)
+}
+
+/// Creates the command that adds items, and creates the filter if it is missing.
+pub(crate) fn insert_command(filter: &[u8], size: FilterSize, items: &[Bytes]) -> Command {
+    let command =
+        Command::write("BF.INSERT").key(filter).arg("CAPACITY").number(size.capacity.into());
+    let command = command.arg("ERROR").arg(size.error_rate.to_string()).arg("ITEMS");
+    items.iter().fold(command, Command::arg)
 }
 
 /// Creates the command that creates a filter.
@@ -227,13 +275,19 @@ pub struct BloomGuard<L = Cluster> {
     level: Arc<L>,
     filter: Bytes,
     negative_cache: Arc<NegativeCache>,
+    refill: Arc<Refill>,
 }
 
 impl<L> Clone for BloomGuard<L> {
     /// Both share the negative cache.
     fn clone(&self) -> Self {
         let (level, negative_cache) = (Arc::clone(&self.level), Arc::clone(&self.negative_cache));
-        Self { level, filter: self.filter.clone(), negative_cache }
+        Self {
+            level,
+            filter: self.filter.clone(),
+            negative_cache,
+            refill: Arc::clone(&self.refill),
+        }
     }
 }
 
@@ -247,7 +301,8 @@ impl<L: FilterBackend> BloomGuard<L> {
 
     pub(crate) fn shared(level: Arc<L>, filter: &[u8], cached_items_max: usize) -> Self {
         let filter = Bytes::copy_from_slice(filter);
-        Self { level, filter, negative_cache: Arc::new(NegativeCache::new(cached_items_max)) }
+        let negative_cache = Arc::new(NegativeCache::new(cached_items_max));
+        Self { level, filter, negative_cache, refill: Arc::default() }
     }
 
     /// Number of absent items cached in this process; 0: each query is sent. Default: 65,536, which take a
@@ -289,7 +344,10 @@ impl<L: FilterBackend> BloomGuard<L> {
             return Ok(Vec::new());
         }
         self.negative_cache.invalidate(&items);
-        let added = self.level.add(&self.filter, &items).await;
+        let added = match self.refill.size() {
+            Some(size) => self.level.insert(&self.filter, size, &items).await,
+            None => self.level.add(&self.filter, &items).await,
+        };
         self.negative_cache.invalidate(&items);
         check_count(added?, items.len())
     }
@@ -354,8 +412,10 @@ impl<L: FilterBackend> BloomGuard<L> {
         let mut may_exist = check_count(may_exist, items_with_seal.len())?;
         let seal_answers = may_exist.split_off(count);
         if !seal_answers.into_iter().all(|may_exist| may_exist) {
+            self.record_unsealed();
             return Ok(vec![true; count]);
         }
+        self.record_sealed();
         if let Some(validator) = validator {
             let answered = items_with_seal.into_iter().zip(&may_exist);
             let absent = answered.filter(|&(_, &may_exist)| !may_exist).map(|(item, _)| item);

@@ -71,6 +71,8 @@ mod batch;
 mod breaker;
 mod builder;
 mod caller;
+#[cfg(feature = "messagepack")]
+mod config;
 mod cooldown;
 mod detached;
 mod error;
@@ -100,8 +102,11 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use crate::level::Cached;
+pub use batch::BatchValue;
 pub use breaker::BreakerSettings;
 pub use builder::Builder;
+#[cfg(feature = "messagepack")]
+pub use config::CacheConfig;
 pub use error::{BuildError, LoadError, Reason, SourceError, WriteError};
 pub use event::{Event, EventKind, EventStream, SourceId};
 pub use key::{Displayed, Key, LookupBy};

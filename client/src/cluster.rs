@@ -13,13 +13,14 @@ use crate::{Command, Config, Error, Value};
 mod router;
 pub mod tracking;
 
-use router::{Router, maintain_slot_map};
+use router::{InOutage, Router, maintain_slot_map};
 use tracking::TrackingHandler;
 
 /// Client of a cluster. Cheap to clone: all clones share connections and the slot map.
 #[derive(Clone)]
 pub struct Cluster {
     router: Arc<Router>,
+    in_outage: InOutage,
     _slot_map_task: Arc<OwnedTask>,
 }
 
@@ -28,7 +29,8 @@ impl Cluster {
     /// [a URL](Config::addresses), of the cluster port or the any-key port. A server that is not a cluster works, too.
     ///
     /// # Errors
-    /// [`Error::NotDone`]: no node answered, or TLS failed. [`Error::Refused`]: authentication or `SELECT` failed.
+    /// [`Error::NotDone`]: no node answered, or TLS failed; but see [`Config::start_without_cluster`].
+    /// [`Error::Refused`]: authentication or `SELECT` failed.
     /// [`Error::InvalidConfig`]: a URL or a file of TLS cannot be used.
     pub async fn connect(
         addresses: impl IntoIterator<Item = impl Into<String>>,
@@ -52,11 +54,28 @@ impl Cluster {
         #[cfg(feature = "tls")]
         let config = config.with_tls_connector()?;
         let router = Arc::new(Router::new(config, handler));
-        router.refresh().await?;
+        router.start().await?;
         let maintained = Arc::clone(&router);
         let task =
             router.background.spawn_owned(move || maintain_slot_map(Arc::clone(&maintained)));
-        Ok(Self { router, _slot_map_task: Arc::new(task) })
+        Ok(Self { router, in_outage: InOutage::Wait, _slot_map_task: Arc::new(task) })
+    }
+
+    /// Returns true if no node has been reachable for a second, or if all requests have failed for ten seconds.
+    #[must_use]
+    pub fn is_in_outage(&self) -> bool {
+        self.router.is_in_outage()
+    }
+
+    /// Returns a clone whose requests fail at once with [`Error::NotDone`] [during an outage](Self::is_in_outage), instead
+    /// of being retried until their deadlines. Caches and queues use such a clone.
+    #[must_use]
+    pub fn failing_fast(&self) -> Self {
+        Self { in_outage: InOutage::Fail, ..self.clone() }
+    }
+
+    pub(crate) fn config(&self) -> &Config {
+        self.router.config()
     }
 
     /// The tasks that each request restarts if their runtime has ended.
@@ -86,7 +105,7 @@ impl Cluster {
     /// See [`Error`]: it shows if the command was executed.
     pub async fn run(&self, command: Command) -> Result<Value, Error> {
         let deadline = RequestDeadline::from_timeout(self.router.config().request_timeout);
-        self.router.run(&command, deadline).await.map(|reply| reply.value)
+        self.router.run(&command, deadline, self.in_outage).await.map(|reply| reply.value)
     }
 
     /// Returns the value of a key.

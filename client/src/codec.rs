@@ -33,7 +33,8 @@
 //! with such a byte, so text stored by another program is never decoded as a value.
 //!
 //! **Values that a codec cannot restore**, such as `Some(None)` in MessagePack and JSON, or an infinite float in
-//! JSON, cause one warning for each type. To detect them, the codecs for serde decode each value that they encode.
+//! JSON, are errors: a loaded one is not cached, and `set` fails. To detect them, the codecs for serde decode each value
+//! that they encode.
 //!
 //! **Equal values have equal bytes** if their codec guarantees it, so the store can compare them. The
 //! included codecs do, for types that always serialize their parts in the same order: a `BTreeMap` does, a

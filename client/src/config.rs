@@ -9,7 +9,15 @@ use std::time::Duration;
 use crate::{Connector, Tcp};
 
 /// Settings of a [`crate::Cluster`]: addresses, credentials and timeouts. [`Config::new`] has the defaults.
+///
+/// It can be deserialized, with the names of its fields. Durations are texts such as `"1500ms"` or `"1m 30s"`. Missing fields get
+/// their defaults, and unknown ones are errors.
 #[derive(Clone)]
+#[cfg_attr(
+    feature = "serde",
+    derive(serde::Deserialize),
+    serde(default = "Config::without_addresses", deny_unknown_fields)
+)]
 #[non_exhaustive]
 pub struct Config {
     /// Addresses of any nodes, all of the same kind of port. On the cluster port, one reachable node is enough; the
@@ -35,22 +43,32 @@ pub struct Config {
     /// The feature `tls` enables `ring` in rustls. An application that also has rustls with `aws-lc-rs` must then
     /// select one for its own connections, with `CryptoProvider::install_default`.
     #[cfg(feature = "tls")]
+    #[cfg_attr(feature = "serde", serde(deserialize_with = "crate::tls::deserialize_config"))]
     pub tls: Option<crate::TlsConfig>,
     /// Timeout of one request, including retries. Keep it above the time that a node waits for a majority (2
     /// s); otherwise executed writes may be reported with an unknown outcome. Default: 5 s.
+    #[cfg_attr(feature = "serde", serde(with = "humantime_serde"))]
     pub request_timeout: Duration,
     /// Timeout of one attempt of a read, after which it is retried, possibly on another node. Default: 1.5 s.
+    #[cfg_attr(feature = "serde", serde(with = "humantime_serde"))]
     pub read_timeout: Duration,
     /// Timeout for opening a connection. Default: 1 s.
+    #[cfg_attr(feature = "serde", serde(with = "humantime_serde"))]
     pub connect_timeout: Duration,
     /// Maximum age of the slot map. It is also fetched again when a reply shows that it is outdated. Default:
     /// 30 s.
+    #[cfg_attr(feature = "serde", serde(with = "humantime_serde"))]
     pub map_max_age: Duration,
     /// Uses the address of the database's leader, if it is among the [addresses](Self::addresses), so that requests are not
     /// forwarded. It has no effect in the sharded database. The client changes the node at most once a minute, at a random
     /// time. No request fails because of that, but near levels start empty. A user needs `+hoard.probe`. Default: false.
     pub prefer_leader: bool,
+    /// Lets `connect` and [`IdGenerator::lease`](crate::ids::IdGenerator::lease) succeed, with a warning, if no node answers. The
+    /// client then behaves as in any outage, and connects in the background. A node that rejects the credentials is still an
+    /// error. Default: false, so that a wrong address is an error.
+    pub start_without_cluster: bool,
     /// Opens connections.
+    #[cfg_attr(feature = "serde", serde(skip))]
     pub connector: Arc<dyn Connector>,
 }
 
@@ -69,8 +87,14 @@ impl Config {
             connect_timeout: Duration::from_secs(1),
             map_max_age: Duration::from_secs(30),
             prefer_leader: false,
+            start_without_cluster: false,
             connector: Arc::new(Tcp),
         }
+    }
+
+    #[cfg(feature = "serde")]
+    fn without_addresses() -> Self {
+        Self::new([""; 0])
     }
 
     pub(crate) fn has_tls(&self) -> bool {

@@ -33,6 +33,13 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns true if the cluster has not answered, or has too few nodes for a write (`NOREPLICAS`). That can pass by itself.
+    #[must_use]
+    pub fn is_unavailable(&self) -> bool {
+        matches!(self, Self::NotDone(_) | Self::InDoubt(_))
+            || matches!(self, Self::Refused { code, .. } if code == "NOREPLICAS")
+    }
+
     /// Returns true if the rules of the user forbid the command or one of its keys (`NOPERM`).
     #[must_use]
     pub fn is_permission_denied(&self) -> bool {

@@ -56,7 +56,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
@@ -180,7 +179,8 @@ impl WallClock for SystemClock {
 pub struct IdGenerator<W: WallClock = SystemClock> {
     shared: Arc<Shared<W>>,
     ended: CancellationToken,
-    keep_alive: Option<JoinHandle<()>>,
+    /// Cancelled when the keep-alive task has ended.
+    released: CancellationToken,
 }
 
 struct Shared<W> {
@@ -188,14 +188,44 @@ struct Shared<W> {
     worker_id_lease: WorkerIdLease<W>,
 }
 
+impl<W: WallClock> Shared<W> {
+    fn new(register: Arc<dyn Register>, wall: W, mut config: IdsConfig) -> Self {
+        config.lease = config.lease.clamp(LEASE_BOUNDS[0], LEASE_BOUNDS[1]);
+        Self {
+            sequence: Sequence::stopped(),
+            worker_id_lease: WorkerIdLease { register, wall, config },
+        }
+    }
+
+    /// Leases a worker id, and starts its ids, which have no time before `floor`.
+    async fn take(&self, floor: Millis) -> Result<HeldWorkerId, IdError> {
+        let (held, range) = self.worker_id_lease.take(floor).await?;
+        self.sequence.begin(range);
+        Ok(held)
+    }
+}
+
 impl IdGenerator {
     /// Leases a worker id from the cluster. The first lease for a name takes 11 s, see [the module](self).
     ///
     /// # Errors
     /// See [`IdError`]: no worker id is free, the cluster is unavailable, or this machine's clock is outside
-    /// of the epoch.
+    /// of the epoch. With [`Config::start_without_cluster`](crate::Config::start_without_cluster), an unavailable cluster is no
+    /// error: the worker id is leased in the background, and until then [`Self::next`] returns [`IdError::NoNumber`].
     pub async fn lease(cluster: Cluster, config: IdsConfig) -> Result<Self, IdError> {
-        Self::lease_from(Arc::new(ClusterRegister::new(cluster)), SystemClock, config).await
+        let may_defer = cluster.config().start_without_cluster;
+        let is_deferred = may_defer && cluster.is_in_outage();
+        let shared = Shared::new(Arc::new(ClusterRegister::new(cluster)), SystemClock, config);
+        if is_deferred {
+            return Ok(Self::start(shared, None));
+        }
+        match shared.take(Millis::default()).await {
+            Ok(held) => Ok(Self::start(shared, Some(held))),
+            Err(IdError::Store(error)) if may_defer && error.is_unavailable() => {
+                Ok(Self::start(shared, None))
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 
@@ -207,17 +237,35 @@ impl<W: WallClock> IdGenerator<W> {
     pub async fn lease_from(
         register: Arc<dyn Register>,
         clock: W,
-        mut config: IdsConfig,
+        config: IdsConfig,
     ) -> Result<Self, IdError> {
-        config.lease = config.lease.clamp(LEASE_BOUNDS[0], LEASE_BOUNDS[1]);
-        let worker_id_lease = WorkerIdLease { register, wall: clock, config };
-        let (held, range) = worker_id_lease.take(Millis::default()).await?;
-        let sequence = Sequence::stopped();
-        sequence.begin(range);
-        let shared = Arc::new(Shared { sequence, worker_id_lease });
-        let ended = CancellationToken::new();
-        let keep_alive = tokio::spawn(run_keep_alive(Arc::clone(&shared), held, ended.clone()));
-        Ok(Self { shared, ended, keep_alive: Some(keep_alive) })
+        let shared = Shared::new(register, clock, config);
+        let held = shared.take(Millis::default()).await?;
+        Ok(Self::start(shared, Some(held)))
+    }
+
+    /// Starts the keep-alive task. Without a worker id, it leases one first.
+    fn start(shared: Shared<W>, held: Option<HeldWorkerId>) -> Self {
+        let generator = Self {
+            shared: Arc::new(shared),
+            ended: CancellationToken::new(),
+            released: CancellationToken::new(),
+        };
+        let (shared, ended) = (Arc::clone(&generator.shared), generator.ended.clone());
+        let release_on_drop = generator.released.clone().drop_guard();
+        tokio::spawn(async move {
+            let _release_on_drop = release_on_drop;
+            let held = match held {
+                None => {
+                    ended.run_until_cancelled(take_new_worker_id(&shared, Millis::default())).await
+                }
+                held => held,
+            };
+            if let Some(held) = held {
+                run_keep_alive(shared, held, ended).await;
+            }
+        });
+        generator
     }
 
     /// Returns the next id, which is greater than all earlier ids of this generator. Waits for the next
@@ -248,12 +296,11 @@ impl<W: WallClock> IdGenerator<W> {
         }
     }
 
-    /// Releases the worker id, so that the next generator can use it immediately.
-    pub async fn close(mut self) {
+    /// Releases the worker id, so that the next generator can use it immediately. Afterwards, [`Self::next`] returns
+    /// [`IdError::NoNumber`].
+    pub async fn close(&self) {
         self.ended.cancel();
-        if let Some(keep_alive) = self.keep_alive.take() {
-            let _ended = keep_alive.await;
-        }
+        self.released.cancelled().await;
     }
 
     /// Boxed, to keep the future small for callers that do not wait.
@@ -378,13 +425,10 @@ async fn renew_while_held<W: WallClock>(
 }
 
 async fn take_new_worker_id<W: WallClock>(shared: &Shared<W>, floor: Millis) -> HeldWorkerId {
-    let Shared { sequence, worker_id_lease } = shared;
+    let worker_id_lease = &shared.worker_id_lease;
     loop {
-        match worker_id_lease.take(floor).await {
-            Ok((held, range)) => {
-                sequence.begin(range);
-                return held;
-            }
+        match shared.take(floor).await {
+            Ok(held) => return held,
             Err(error) => warn!(%error, "worker id not acquired"),
         }
         let register = &worker_id_lease.register;

@@ -31,6 +31,7 @@
 //! |---|---|---|---|
 //! | `cache` | yes | [`Cache`] with its levels, statistics and Bloom filters | moka, foldhash, thread_local |
 //! | `messagepack` | yes | the default codec, and with it `Builder::cluster` and `Builder::near_bytes` | serde, rmp-serde, bincode |
+//! | `serde` | yes | `Deserialize` for the settings, `Serialize` for [`Cached`] | serde, humantime-serde |
 //! | `compression` | yes | compression of long cached values. All processes that share a cache need it | zstd (C), lz4_flex |
 //! | `bincode`, `json` | | the codecs `Bincode` and `Json` | serde, bincode or serde_json |
 //! | `metrics` | | `stats::Metrics`, for Prometheus and others | metrics |

@@ -91,3 +91,30 @@ impl AsyncWrite for Explained {
         Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
+
+/// Deserializes the settings of TLS. Their crate is also a part of the server, and has no serde.
+#[cfg(feature = "serde")]
+pub(crate) fn deserialize_config<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<crate::TlsConfig>, D::Error> {
+    use std::path::PathBuf;
+
+    #[derive(serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Tls {
+        ca_file: Option<PathBuf>,
+        cert_file: Option<PathBuf>,
+        key_file: Option<PathBuf>,
+        server_name: Option<String>,
+    }
+
+    let tls: Option<Tls> = serde::Deserialize::deserialize(deserializer)?;
+    Ok(tls.map(|tls| {
+        let mut config = crate::TlsConfig::default();
+        config.ca_file = tls.ca_file;
+        config.cert_file = tls.cert_file;
+        config.key_file = tls.key_file;
+        config.server_name = tls.server_name;
+        config
+    }))
+}

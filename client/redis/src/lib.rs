@@ -114,6 +114,7 @@ mod tracking;
 /// ```
 #[derive(Clone)]
 pub struct RedisLevel {
+    cluster: Cluster,
     server: Arc<Server>,
     hits: Arc<HitReporter>,
     _probe_task: Arc<ProbeTask>,
@@ -129,7 +130,8 @@ impl RedisLevel {
     pub async fn connect(config: impl Into<LevelConfig>) -> Result<Self, Error> {
         let config = config.into();
         let max_staleness = config.max_staleness;
-        let server = Arc::new(Server::connect(config.connections, max_staleness).await?);
+        let (server, cluster) = Server::connect(config.connections, max_staleness).await?;
+        let server = Arc::new(server);
         check_server(&server.cluster).await?;
         let probed_server = Arc::clone(&server);
         let probe = move |node| Arc::clone(&probed_server).probe(node);
@@ -137,7 +139,7 @@ impl RedisLevel {
         let tagged_entries = Arc::clone(&server.tagged_entries);
         let add_tag_keys = move |keys: &mut Vec<Bytes>| tagged_entries.add_tag_keys(keys);
         let hits = Arc::new(HitReporter::start(&server.cluster, add_tag_keys));
-        Ok(Self { server, hits, _probe_task: Arc::new(probe_task) })
+        Ok(Self { cluster, server, hits, _probe_task: Arc::new(probe_task) })
     }
 
     /// The underlying server or cluster, over the same connections: for
@@ -145,12 +147,12 @@ impl RedisLevel {
     /// and commands.
     #[must_use]
     pub fn cluster(&self) -> &Cluster {
-        &self.server.cluster
+        &self.cluster
     }
 }
 
 /// # Errors
-/// [`Error::WrongServer`]. No error if no server answers now: one of them did a moment ago.
+/// [`Error::WrongServer`]. No error if no server answers now.
 async fn check_server(cluster: &Cluster) -> Result<(), Error> {
     if cluster.run(Command::read("HOARD.PROBE")).await.is_ok() {
         let reason = "this is a Scatterhoard node; use HoardLevel, which needs no scripts";

@@ -38,10 +38,11 @@ pub(crate) struct Server {
 }
 
 impl Server {
+    /// Also returns the cluster for the application, whose requests wait during an outage.
     pub(crate) async fn connect(
         connections: Config,
         max_staleness: Duration,
-    ) -> Result<Self, Error> {
+    ) -> Result<(Self, Cluster), Error> {
         let freshness = Arc::new(FreshnessMap::new(max_staleness));
         let tagged_entries = Arc::new(TaggedEntries::default());
         let waiters = Arc::new(LoadWaiters::new());
@@ -50,8 +51,9 @@ impl Server {
             tagged_entries: Arc::clone(&tagged_entries),
             waiters: Arc::clone(&waiters),
         };
-        Ok(Self {
-            cluster: Cluster::connect_tracked(connections, Arc::new(handler)).await?,
+        let cluster = Cluster::connect_tracked(connections, Arc::new(handler)).await?;
+        let server = Self {
+            cluster: cluster.failing_fast(),
             freshness,
             tagged_entries,
             waiters,
@@ -59,7 +61,8 @@ impl Server {
             random: RandomState::new(),
             drawn_count: AtomicU64::new(0),
             restrictions: Mutex::default(),
-        })
+        };
+        Ok((server, cluster))
     }
 
     pub(crate) async fn wait(&self, key: &[u8], at_most: Duration) -> Result<(), Error> {

@@ -4,9 +4,10 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 
-use super::{BloomGuard, FilterBackend};
-use crate::cache::{Key, LookupBy};
+use super::{BloomGuard, FillError, FilterBackend};
+use crate::cache::{Key, LookupBy, Reason};
 use crate::{Cluster, Error};
 
 /// A [`BloomGuard`] for the keys of a [`Cache`](crate::Cache). It encodes them as the cache does, so a key that was added
@@ -43,6 +44,34 @@ impl<K: Key, L: FilterBackend> KeyGuard<K, L> {
     #[must_use]
     pub fn new(level: L, filter: impl AsRef<[u8]>) -> Self {
         BloomGuard::new(level, filter).into()
+    }
+
+    /// Creates or refills the filter with all keys that the function returns: see [`BloomGuard::ensure`].
+    ///
+    /// # Errors
+    /// See [`FillError`].
+    pub async fn ensure<F, Fut, I, E>(
+        &self,
+        capacity: u32,
+        error_rate: f64,
+        keys: F,
+    ) -> Result<(), FillError>
+    where
+        F: Fn() -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<I, E>> + Send + 'static,
+        I: IntoIterator<Item = K>,
+        E: Into<Reason>,
+    {
+        let names = |keys: I| Vec::from_iter(keys.into_iter().map(|key| key.name()));
+        self.guard.ensure(capacity, error_rate, move || keys().map_ok(names)).await
+    }
+
+    /// See [`BloomGuard::is_sealed`].
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn is_sealed(&self) -> Result<bool, Error> {
+        self.guard.is_sealed().await
     }
 
     /// See [`BloomGuard::reserve`].

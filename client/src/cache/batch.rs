@@ -17,8 +17,32 @@ use super::options::LoadOptions;
 use super::single_flight::{LoadTask, Loaded, SingleFlight, Waiter, answer_all};
 use super::{Key, SourceEntry};
 
-/// Result of a batch loader: a value or an error for each key that the source has.
-pub(crate) type Batch<K, V> = HashMap<K, Result<V, Reason>>;
+/// An element of the map that a batch loader returns: a value, or a `Result` if single keys can fail.
+#[diagnostic::on_unimplemented(
+    message = "the map of a batch loader must contain `{V}` or `Result<{V}, {E}>`, not `{Self}`"
+)]
+pub trait BatchValue<V, E> {
+    /// Returns the value.
+    ///
+    /// # Errors
+    /// The error of this key.
+    fn into_result(self) -> Result<V, E>;
+}
+
+impl<V, E> BatchValue<V, E> for V {
+    fn into_result(self) -> Result<V, E> {
+        Ok(self)
+    }
+}
+
+impl<V, E> BatchValue<V, E> for Result<V, E> {
+    fn into_result(self) -> Self {
+        self
+    }
+}
+
+/// Result of a batch loader. The source has no value for a key that is missing.
+pub(crate) type Batch<K, V> = HashMap<K, Result<SourceEntry<V>, Reason>>;
 
 pub(crate) type BatchLoader<K, V> =
     Arc<dyn Fn(Vec<K>) -> BoxFuture<'static, Result<Batch<K, V>, Reason>> + Send + Sync>;
@@ -173,5 +197,12 @@ pub(crate) fn take_outcome<K: Key, V>(
     key: &K,
 ) -> Result<SourceEntry<V>, LoadError> {
     let batch = batch.as_mut().map_err(|error| error.clone())?;
-    batch.remove(key).transpose().map(SourceEntry::new).map_err(LoadError::source)
+    take_entry(batch, key).map_err(LoadError::source)
+}
+
+pub(crate) fn take_entry<K: Key, V>(
+    batch: &mut Batch<K, V>,
+    key: &K,
+) -> Result<SourceEntry<V>, Reason> {
+    batch.remove(key).unwrap_or_else(|| Ok(SourceEntry::new(None)))
 }

@@ -11,11 +11,13 @@ use crate::level::MonotonicNanos;
 
 /// Threshold and pause of a circuit breaker: see [`super::Builder::breaker`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize), serde(deny_unknown_fields))]
 pub struct BreakerSettings {
     /// Number of consecutive failures that open it. At least 1.
     pub failures: u32,
     /// Time without calls after it opened; also the time after which an unfinished trial call is followed by
     /// another.
+    #[cfg_attr(feature = "serde", serde(with = "humantime_serde"))]
     pub pause: Duration,
 }
 

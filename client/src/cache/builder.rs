@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use super::abandoned::AbandonedLookups;
@@ -62,13 +62,13 @@ pub struct Builder<K: Key, V> {
     /// Default weigher, for values whose size can be measured.
     default_weigher: Option<Weigher<K, V>>,
     filter: Option<Arc<dyn AbsenceFilter>>,
-    settings: CacheSettings,
+    pub(super) settings: CacheSettings,
     seed: Option<u64>,
     has_stats: bool,
     has_spans: bool,
     has_span_keys: bool,
     /// Set by `verify`, so that other caches need no `PartialEq`.
-    are_equal: Equality<V>,
+    are_equal: Option<Equality<V>>,
     handlers: Vec<Arc<dyn StatsHandler>>,
     key: PhantomData<K>,
 }
@@ -89,7 +89,7 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
             has_stats: true,
             has_spans: false,
             has_span_keys: false,
-            are_equal: |_, _| true,
+            are_equal: None,
             handlers: Vec::new(),
             key: PhantomData,
         }
@@ -185,9 +185,8 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
     /// Avoids loads of keys that do not exist in the source according to a Bloom filter: `get_or_load` then
     /// returns `None`, and nothing is stored for the key.
     ///
-    /// Add a key to the filter before you add it to the source, and seal the filter once all existing keys
-    /// are added; see [`KeyGuard`]. [`SourcedCache::store`](super::SourcedCache::store) adds its key. If the
-    /// filter is unavailable, values are loaded as without it.
+    /// Fill the filter with [`KeyGuard::ensure`], and add each new key to it; [`SourcedCache::store`](super::SourcedCache::store)
+    /// does that itself. If the filter is unavailable, values are loaded as without it.
     #[must_use]
     pub fn key_guard<L: FilterBackend>(mut self, guard: KeyGuard<K, L>) -> Self {
         self.filter = Some(Arc::new(guard.guard));
@@ -295,7 +294,8 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
     }
 
     /// Maximum number of unconfirmed invalidations that are retried in the background; see [`Cache::remove`].
-    /// Default: 65,536, which take about 10 MB. 0 disables the retries.
+    /// Beyond it, the cache is [cleared](Cache::clear) instead. Default: 65,536, which take about 10 MB. 0 disables the
+    /// retries.
     #[must_use]
     pub fn pending_invalidations_max(mut self, count: usize) -> Self {
         self.settings.pending_invalidations_max = count;
@@ -365,7 +365,7 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
         V: PartialEq,
     {
         self.settings.verify = share;
-        self.are_equal = V::eq;
+        self.are_equal = Some(V::eq);
         self
     }
 
@@ -395,12 +395,7 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
     /// # Errors
     /// See [`BuildError`].
     pub fn build(mut self) -> Result<Cache<K, V>, BuildError> {
-        if self.near.is_none() && self.cluster.is_none() {
-            return Err(BuildError::NoLevel);
-        }
-        if let Some(reason) = self.settings.first_invalid() {
-            return Err(BuildError::Setting(reason));
-        }
+        self.check()?;
         let name = self.prefix.take().unwrap_or_else(|| self.name.clone());
         let Some(prefix) = Prefix::parse(&name, self.separator) else {
             return Err(BuildError::Prefix(name));
@@ -408,12 +403,11 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
         let spans = self.has_spans.then(|| self.trace_requests(&prefix));
         let settings = self.settings;
         let new_random = || self.seed.map_or_else(Jitter::new, Jitter::with_seed);
-        let verifier = Verifier::new(&settings, self.are_equal, new_random());
+        let verifier =
+            Verifier::new(&settings, self.are_equal.unwrap_or(|_, _| true), new_random());
         let background = Arc::default();
         let events = Events::new(settings.events_max);
-        if let Some(near) = &self.near {
-            near.on_eviction(events.eviction_listener());
-        }
+        self.near.iter().for_each(|near| near.on_eviction(events.eviction_listener()));
         let stats = match self.has_stats {
             true => Stats::of(self.name.as_str()).with_handlers(self.handlers.clone()),
             false => Stats::off(),
@@ -428,15 +422,17 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
             cooldowns: Cooldowns::new(),
             unstorable: UnstorableKeys::default(),
             tag_index: TagIndex::new(),
-            denial_warning: std::sync::Once::new(),
+            denial_warning: Once::new(),
+            encoding_warning: Once::new(),
             abandoned: AbandonedLookups::new(),
             weigher: self.weigher.or(self.default_weigher),
-            filter: self.filter,
             pending: PendingInvalidations::new(
-                prefix.as_bytes(),
-                settings.pending_invalidations_max,
+                &prefix,
+                self.filter.clone(),
+                &settings,
                 &background,
             ),
+            filter: self.filter,
             prefix,
             background,
             jitter: new_random(),
@@ -447,6 +443,18 @@ impl<K: Key, V: Send + Sync + 'static> Builder<K, V> {
         let reports = self.handlers.into_iter().map(|handler| start_reports(&levels, handler));
         let refreshes = RefreshRegistry::new(levels.settings.refreshes_max, reports.collect());
         Ok(Cache { single_flight: SingleFlight::new(levels, verifier), refreshes })
+    }
+
+    fn check(&self) -> Result<(), BuildError> {
+        if self.near.is_none() && self.cluster.is_none() {
+            return Err(BuildError::NoLevel);
+        }
+        if self.settings.verify > 0.0 && self.are_equal.is_none() {
+            return Err(BuildError::Setting(
+                "verify in a configuration needs a call of Builder::verify",
+            ));
+        }
+        self.settings.first_invalid().map_or(Ok(()), |reason| Err(BuildError::Setting(reason)))
     }
 
     fn trace_requests(&mut self, prefix: &Prefix) -> Arc<Spans> {

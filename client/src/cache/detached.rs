@@ -96,7 +96,7 @@ impl DetachedWrites {
         let writes = self.0.read();
         let affected = match target {
             Target::All => writes.range(..),
-            Target::Key(_) | Target::Tag(_) => {
+            Target::Key(_) | Target::Tag(_) | Target::Absence(_) => {
                 writes.range((target.clone(), ChangeNumber::default())..(target.clone(), number))
             }
         };

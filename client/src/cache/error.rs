@@ -59,7 +59,8 @@ pub enum SourceError<E> {
     /// reports that the write may have been executed: then all cached values of the key are removed.
     #[error("the source failed: {0}")]
     Source(#[source] E),
-    /// The key could not be added to the Bloom filter of the cache, so nothing was written.
+    /// The key could not be added to the Bloom filter of the cache, and no retry is possible: the cluster refuses it, the limit of
+    /// pending invalidations is reached, or the cache has no cluster level. Nothing was written.
     #[error("not written, because the Bloom filter is unavailable: {0}")]
     Filter(#[source] Error),
     /// The source panicked; the write may have been executed. All cached values of the key are removed.

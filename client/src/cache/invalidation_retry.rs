@@ -4,7 +4,10 @@
 //! until it expires. **Guarantee**: an invalidation is resent until the level confirms it, as long as the
 //! process runs, and for at least a minute after its cache was dropped. Until then this process does not
 //! serve the old value of an invalidated key (with an invalidated tag it may). Invalidations are lost if the
-//! process ends, or if they exceed the limit or the permissions of the user, which is logged.
+//! process ends, or if they exceed the permissions of the user, which is logged. Beyond the limit, one invalidation of all
+//! entries replaces further ones. A tag then does not reach other caches.
+//!
+//! A stored key that the Bloom filter lacks is outdated information, too. So its addition is retried in the same way.
 //!
 //! A late invalidation is harmless: it only causes one more load of a newer value.
 
@@ -21,14 +24,17 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use super::detached::DetachedWrites;
+use super::filter::AbsenceFilter;
+use super::key::Prefix;
 use super::levels::LEVEL_TIMEOUT;
+use super::settings::CacheSettings;
 use crate::Error;
 use crate::background::{Background, RestartHandle};
 use crate::level::ClusterLevel;
 
 /// Pause between two attempts without success; doubled each time.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Number of invalidations sent concurrently.
 const BATCH_COUNT: usize = 64;
@@ -45,6 +51,8 @@ pub(crate) enum Target {
     Tag(Bytes),
     /// All entries of the cache.
     All,
+    /// The absence of this item in the Bloom filter.
+    Absence(Bytes),
 }
 
 impl Target {
@@ -59,10 +67,10 @@ impl Target {
 pub(crate) struct ChangeNumber(u64);
 
 /// Unconfirmed invalidations of one cache.
-#[derive(Debug)]
 pub(crate) struct PendingInvalidations {
     pub(crate) detached: Arc<DetachedWrites>,
     prefix: Bytes,
+    filter: Option<Arc<dyn AbsenceFilter>>,
     background: Arc<Background>,
     changes_count: AtomicU64,
     queue: Mutex<Queue>,
@@ -91,15 +99,21 @@ struct Queued {
 }
 
 impl PendingInvalidations {
-    pub(crate) fn new(prefix: &[u8], count_max: usize, background: &Arc<Background>) -> Arc<Self> {
+    pub(crate) fn new(
+        prefix: &Prefix,
+        filter: Option<Arc<dyn AbsenceFilter>>,
+        settings: &CacheSettings,
+        background: &Arc<Background>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             detached: Arc::default(),
-            prefix: Bytes::copy_from_slice(prefix),
+            prefix: Bytes::copy_from_slice(prefix.as_bytes()),
+            filter,
             background: Arc::clone(background),
             changes_count: AtomicU64::new(0),
             queue: Mutex::default(),
             count: AtomicUsize::new(0),
-            count_max,
+            count_max: settings.pending_invalidations_max,
             level_recovered: Notify::new(),
         })
     }
@@ -117,6 +131,15 @@ impl PendingInvalidations {
         }
     }
 
+    /// Returns true if the source has this item, although the Bloom filter may lack it.
+    pub(crate) fn has_absence(&self, item: &Bytes) -> bool {
+        self.count() > 0 && self.queue.lock().targets.contains_key(&Target::Absence(item.clone()))
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.count() >= self.count_max
+    }
+
     /// Returns the number of a change that begins now.
     pub(crate) fn next_number(&self) -> ChangeNumber {
         ChangeNumber(self.changes_count.fetch_add(1, Ordering::Relaxed))
@@ -126,22 +149,29 @@ impl PendingInvalidations {
     pub(crate) fn add(
         self: &Arc<Self>,
         level: &Arc<dyn ClusterLevel>,
-        target: Target,
+        mut target: Target,
         number: ChangeNumber,
     ) {
         if self.count_max == 0 {
             return;
         }
         let mut queue = self.queue.lock();
+        // Nothing can replace an addition to the filter. But no further store begins while the queue is full.
+        if queue.targets.len() >= self.count_max
+            && !queue.targets.contains_key(&target)
+            && !matches!(target, Target::Absence(_))
+        {
+            target = Target::All;
+            if !queue.targets.contains_key(&target) {
+                let pending = queue.targets.len();
+                tracing::warn!(
+                    pending,
+                    "too many invalidations are pending; the cache will be cleared"
+                );
+            }
+        }
         if let Some(queued) = queue.targets.get_mut(&target) {
             queued.number = queued.number.max(number);
-            return;
-        }
-        if queue.targets.len() >= self.count_max {
-            tracing::warn!(
-                pending = queue.targets.len(),
-                "invalidation not confirmed and not retried: too many are pending"
-            );
             return;
         }
         queue.push(target, number);
@@ -191,7 +221,7 @@ impl PendingInvalidations {
             let batch = self.batch();
             let requests = batch.iter().map(|(number, target)| async {
                 self.detached.wait_for(target, *number).await;
-                send(&*level, target, &self.prefix).await
+                self.send(&*level, target).await
             });
             let mut has_progress = false;
             for ((number, target), result) in batch.iter().zip(join_all(requests).await) {
@@ -216,6 +246,29 @@ impl PendingInvalidations {
             }
         }
         tracing::info!("all pending invalidations confirmed");
+    }
+
+    async fn send(&self, level: &dyn ClusterLevel, target: &Target) -> Result<(), Error> {
+        let request = async {
+            match target {
+                Target::Key(name) => level.remove(name).await.map(drop),
+                Target::Tag(tag) => level.invalidate_tags(std::slice::from_ref(tag)).await,
+                Target::All => level.invalidate_prefix(&self.prefix).await,
+                Target::Absence(item) => {
+                    self.filter
+                        .as_ref()
+                        .expect("only a cache with a filter adds to it")
+                        .insert(item.clone())
+                        .await
+                }
+            }
+        };
+        match timeout(LEVEL_TIMEOUT, request).await {
+            // An invalid reply still means that the request was executed.
+            Ok(Ok(()) | Err(Error::BadReply(_))) => Ok(()),
+            Ok(Err(error)) => Err(error),
+            Err(_) => Err(Error::InDoubt(format!("no response within {LEVEL_TIMEOUT:?}"))),
+        }
     }
 
     fn batch(&self) -> Vec<(ChangeNumber, Target)> {
@@ -246,21 +299,5 @@ impl Queue {
             self.order.remove(&position);
             self.push(target.clone(), number);
         }
-    }
-}
-
-async fn send(level: &dyn ClusterLevel, target: &Target, prefix: &[u8]) -> Result<(), Error> {
-    let request = async {
-        match target {
-            Target::Key(name) => level.remove(name).await.map(drop),
-            Target::Tag(tag) => level.invalidate_tags(std::slice::from_ref(tag)).await,
-            Target::All => level.invalidate_prefix(prefix).await,
-        }
-    };
-    match timeout(LEVEL_TIMEOUT, request).await {
-        // An invalid reply still means that the request was executed.
-        Ok(Ok(()) | Err(Error::BadReply(_))) => Ok(()),
-        Ok(Err(error)) => Err(error),
-        Err(_) => Err(Error::InDoubt(format!("no response within {LEVEL_TIMEOUT:?}"))),
     }
 }

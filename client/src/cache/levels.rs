@@ -69,6 +69,8 @@ pub(crate) struct Levels<K: Key, V> {
     pub(crate) breaker: Breaker,
     /// Logs the first `NOPERM`. A read with a loader does not return it.
     pub(crate) denial_warning: Once,
+    /// Logs the first loaded value that cannot be encoded.
+    pub(crate) encoding_warning: Once,
     /// Lookups that timed out but may have been granted load leases.
     pub(crate) abandoned: AbandonedLookups,
     pub(crate) events: Events<K>,
@@ -235,6 +237,10 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         let cached = self.new_cached(key, value, times);
         let mut is_storable = encoded.is_ok() && times.hard != Some(Duration::ZERO);
         let is_current = match (fill_right, &self.cluster, encoded) {
+            (Some(fill_right), _, _) if ttl_max == Some(Duration::ZERO) => {
+                self.release(key, fill_right).await;
+                false
+            }
             (Some(FillRight::Local { ticket, invalidations }), _, _) => {
                 self.store_near(&ticket, invalidations, &cached, lifetime)
             }
@@ -255,7 +261,9 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
                 is_filled
             }
             (Some(fill_right), _, Err(error)) => {
-                tracing::warn!(%error, "loaded value not stored");
+                let cache = self.name.as_str();
+                self.encoding_warning
+                    .call_once(|| tracing::warn!(cache, %error, "loaded value not stored"));
                 self.release(key, fill_right).await;
                 false
             }
@@ -311,23 +319,21 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         K: LookupBy<Q>,
     {
         let Some(filter) = &self.filter else { return false };
-        filter.is_known_absent(&key_for::<K, Q>(key).name())
-    }
-
-    /// Adds a key to the filter, before it is written to the source.
-    pub(crate) async fn add_to_filter(&self, key: &K) -> Result<(), Error> {
-        match &self.filter {
-            Some(filter) => self.write_cluster(filter.insert(key.name())).await,
-            None => Ok(()),
-        }
+        let item = key_for::<K, Q>(key).name();
+        !self.pending.has_absence(&item) && filter.is_known_absent(&item)
     }
 
     /// Returns for each key true if it does not exist in the source according to the filter.
     pub(crate) async fn are_absent(&self, keys: &[&K]) -> Vec<bool> {
         let Some(filter) = &self.filter else { return vec![false; keys.len()] };
-        let names = keys.iter().map(|key| key.name()).collect();
+        let names: Vec<_> = keys.iter().map(|key| key.name()).collect();
+        // Before the query: an addition may be confirmed after its answer.
+        let are_pending: Vec<_> = names.iter().map(|it| self.pending.has_absence(it)).collect();
         match self.with_timeout(filter.may_exist(names)).await {
-            Ok(may_exist) => may_exist.into_iter().map(|may_exist| !may_exist).collect(),
+            Ok(may_exist) => {
+                let answers = may_exist.into_iter().zip(are_pending);
+                answers.map(|(may_exist, is_pending)| !(may_exist || is_pending)).collect()
+            }
             Err(error) => {
                 tracing::debug!(%error, "Bloom filter query failed");
                 vec![false; keys.len()]

@@ -1,7 +1,6 @@
 //! Read operations of the cache, with and without a loader.
 
 use std::collections::{HashMap, HashSet};
-use std::hash::Hash;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument as _, Span};
 
-use super::batch::{Batch, BatchLoader, run_batch};
+use super::batch::{Batch, BatchLoader, BatchValue, run_batch, take_entry};
 use super::caller::Caller;
 use super::error::{LoadError, Reason};
 use super::key::{LookupBy, key_for};
@@ -261,7 +260,8 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
 
     /// Returns the values of several keys, in the order of the ids, each with its own result. The loader is
     /// called once with exactly the ids that are missing and that no other caller loads. It returns a map: an
-    /// id that is not in the map does not exist in the source; an id in the map has a value or its own error.
+    /// id that is not in the map does not exist in the source; an id in the map has a value, or a `Result` with
+    /// its own error. With a [`DataSource`](super::DataSource), use [`SourcedCache::load_many`](super::SourcedCache::load_many).
     ///
     /// The loader is called again only for ids whose load by another caller returned no value. If the loader
     /// fails for several ids as a whole, other callers that waited for one of them run their own loaders.
@@ -286,21 +286,22 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn get_or_load_many<F, Fut, E>(
+    pub async fn get_or_load_many<F, Fut, T, E>(
         &self,
         ids: &[K],
         loader: F,
     ) -> Vec<Result<Option<Cached<V>>, LoadError>>
     where
         F: Fn(Vec<K>) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<HashMap<K, Result<V, E>>, E>> + Send + 'static,
+        Fut: Future<Output = Result<HashMap<K, T>, E>> + Send + 'static,
+        T: BatchValue<V, E>,
         E: Into<Reason>,
     {
         self.get_or_load_many_with(ids, LoadOptions::new(), loader).await
     }
 
     /// As [`Self::get_or_load_many`], with options for this call.
-    pub async fn get_or_load_many_with<F, Fut, E>(
+    pub async fn get_or_load_many_with<F, Fut, T, E>(
         &self,
         ids: &[K],
         options: LoadOptions,
@@ -308,14 +309,33 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     ) -> Vec<Result<Option<Cached<V>>, LoadError>>
     where
         F: Fn(Vec<K>) -> Fut + Send + Sync + 'static,
-        Fut: Future<Output = Result<HashMap<K, Result<V, E>>, E>> + Send + 'static,
+        Fut: Future<Output = Result<HashMap<K, T>, E>> + Send + 'static,
+        T: BatchValue<V, E>,
+        E: Into<Reason>,
+    {
+        let entry = |(key, value): (K, T)| {
+            (key, value.into_result().map(|it| SourceEntry::new(Some(it))).map_err(Into::into))
+        };
+        let loader = move |ids| loader(ids).map_ok(move |map| map.into_iter().map(entry).collect());
+        self.load_many_with_loader(ids, options, loader).await
+    }
+
+    pub(super) async fn load_many_with_loader<F, Fut, E>(
+        &self,
+        ids: &[K],
+        options: LoadOptions,
+        loader: F,
+    ) -> Vec<Result<Option<Cached<V>>, LoadError>>
+    where
+        F: Fn(Vec<K>) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Batch<K, V>, E>> + Send + 'static,
         E: Into<Reason>,
     {
         let span = self.levels().call_span();
         let loader = Arc::new(loader);
         let loader: BatchLoader<K, V> = Arc::new(move |ids| {
             let loader = Arc::clone(&loader);
-            span.load(&ids.clone(), async move { loader(ids).await.map(box_errors) })
+            span.load(&ids.clone(), async move { loader(ids).await })
         });
         self.load_many(ids, Arc::new(options), loader).await
     }
@@ -558,11 +578,6 @@ fn single_key_loader<K: Key, V: Send + Sync + 'static>(
 ) -> Loader<V> {
     let (loader, id) = (Arc::clone(loader), id.clone());
     Box::new(move || -> BoxFuture<'static, _> {
-        async move { loader(vec![id.clone()]).await?.remove(&id).transpose().map(SourceEntry::new) }
-            .boxed()
+        async move { take_entry(&mut loader(vec![id.clone()]).await?, &id) }.boxed()
     })
-}
-
-fn box_errors<K: Eq + Hash, V, E: Into<Reason>>(batch: HashMap<K, Result<V, E>>) -> Batch<K, V> {
-    batch.into_iter().map(|(key, result)| (key, result.map_err(Into::into))).collect()
 }

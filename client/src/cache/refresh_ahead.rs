@@ -4,6 +4,10 @@
 //! Each process that has registered the key checks it once per period. The period is the value's soft
 //! deadline, and the cluster level grants the refresh to one of the processes. So the source gets one request
 //! per period, for any number of processes, and also if some of them fail.
+//!
+//! A value from `set` or a plain load lacks that deadline, and the cluster grants no lease for a fresh value. So a check moves its
+//! soft deadline to now, by compare-and-set. Rejected: removing it, because callers would wait; and replacing it without a lease,
+//! because an invalidation during the load would be lost.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -18,14 +22,15 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::error::{LoadError, Reason};
 use super::key::{LookupBy, key_for};
+use super::levels::{ClusterTier, entry};
 use super::options::{LoadOptions, Ttl};
+use super::settings::EntryTimes;
 use super::single_flight::{Loader, SingleFlight};
 use super::spans::CallSpan;
 use super::{Cache, Cached, Key, SourceEntry};
-use crate::Clock;
 use crate::background::{OwnedTask, RestartHandle};
-use crate::level::CachedRef;
-use crate::level::MonotonicNanos;
+use crate::level::{CachedRef, Content, MonotonicNanos, SetCondition};
+use crate::{Clock, Error};
 
 /// Default idle time of a key in addition to its period, after which its refreshes stop.
 const IDLE_EXTRA: Duration = Duration::from_secs(1);
@@ -287,11 +292,13 @@ struct RefreshTask<K: Key, V: Send + Sync + 'static> {
 
 impl<K: Key, V: Send + Sync + 'static> RefreshTask<K, V> {
     async fn run(self: Arc<Self>, cancelled: CancellationToken, permits: Arc<Semaphore>) {
+        // The first check follows the call, which may have found a value that was just set.
+        let mut has_waited = false;
         loop {
             let step = async {
                 let pause = {
                     let _permit = permits.acquire().await;
-                    self.refresh_if_due().await
+                    self.refresh_if_due(has_waited).await
                 };
                 sleep(pause?).await;
                 Some(())
@@ -303,20 +310,23 @@ impl<K: Key, V: Send + Sync + 'static> RefreshTask<K, V> {
                     return;
                 }
             }
+            has_waited = true;
         }
     }
 
     /// Checks the value, and refreshes it if it is due. Returns the pause until the next check; `None` if the
     /// registration has ended.
-    async fn refresh_if_due(&self) -> Option<Duration> {
+    async fn refresh_if_due(&self, has_waited: bool) -> Option<Duration> {
         let (single_flight, refreshes) = (self.single_flight.upgrade()?, self.refreshes.upgrade()?);
         if refreshes.expire_if_idle(&self.key, self.registration, self.idle) {
             return None;
         }
         let cache = Cache { single_flight, refreshes };
-        let loader = (self.new_loader)(self.key.clone(), self.span.clone());
-        let pending_read = cache.join_for_refresh(&self.key, loader, &self.options);
+        let pending_read = cache.join_for_refresh(&self.key, self.loader(), &self.options);
         match pending_read.answer().await {
+            Ok(cached) if has_waited && self.lacks_period(&cached) => {
+                Some(self.adopt(&cache).await)
+            }
             Ok(cached) => Some(self.next_pause(&cached)),
             Err(error) => {
                 tracing::warn!(cache = cache.name(), %error, "refresh failed");
@@ -325,16 +335,72 @@ impl<K: Key, V: Send + Sync + 'static> RefreshTask<K, V> {
         }
     }
 
+    fn loader(&self) -> Loader<V> {
+        (self.new_loader)(self.key.clone(), self.span.clone())
+    }
+
+    /// Returns true if the value stays fresh for longer than a period. The margin is for rounding, and for the clock of the cluster.
+    fn lacks_period(&self, cached: &CachedRef<V>) -> bool {
+        time_until_due(cached) > self.every + self.every / CHECKS_PER_PERIOD + PAUSE_MIN
+    }
+
+    /// Causes a refresh of a value that lacks the period. Returns the pause until the next check.
+    async fn adopt(&self, cache: &Cache<K, V>) -> Duration {
+        let levels = cache.levels();
+        let Some(cluster) = &levels.cluster else {
+            let (key, fill_right) = (self.key.clone(), levels.local_fill_right(&self.key));
+            let (single_flight, options) =
+                (Arc::clone(&cache.single_flight), Arc::clone(&self.options));
+            single_flight.refresh(key, fill_right, Vec::new(), self.loader(), options).await;
+            return self.every;
+        };
+        match self.make_due(cache, cluster).await {
+            Ok(true) => 2 * PAUSE_MIN,
+            Ok(false) => (self.every / CHECKS_PER_PERIOD).max(PAUSE_MIN),
+            Err(error) => {
+                tracing::warn!(cache = cache.name(), %error, "refresh failed");
+                self.every
+            }
+        }
+    }
+
+    /// Stores the entry again, with a deadline that is about to pass. Returns false if it has changed meanwhile.
+    async fn make_due(&self, cache: &Cache<K, V>, cluster: &ClusterTier<V>) -> Result<bool, Error> {
+        let levels = cache.levels();
+        let (content, times, condition) = match levels.peek_stored(cluster, &self.key).await? {
+            // Another process has refreshed it.
+            Some(stored) if stored.fresh_for.is_some_and(|time| time <= self.every) => {
+                return Ok(false);
+            }
+            Some(stored) => (
+                Content::Value(stored.bytes.clone()),
+                EntryTimes { soft: Some(PAUSE_MIN), hard: None }.at_most(stored.lives_for),
+                SetCondition::Equal(stored.bytes),
+            ),
+            None => (
+                Content::Negative,
+                EntryTimes { soft: None, hard: Some(PAUSE_MIN) },
+                SetCondition::Absent,
+            ),
+        };
+        let (name, entry) =
+            (levels.prefix.name(&self.key), entry(content, times, &self.options.lifetime));
+        levels.write_cluster(cluster.level.set(&name, &entry, &condition)).await
+    }
+
     /// Time until the value is due; if it is overdue, another process is loading it.
     fn next_pause(&self, cached: &CachedRef<V>) -> Duration {
-        let now = Clock::new().now();
-        let due_at = cached.soft.min(cached.valid.expires());
-        let remaining = Duration::from_nanos(due_at.nanos().saturating_sub(now.nanos()));
+        let remaining = time_until_due(cached);
         if remaining.is_zero() {
             return (self.every / CHECKS_PER_PERIOD).max(PAUSE_MIN);
         }
         remaining.clamp(PAUSE_MIN, self.every)
     }
+}
+
+fn time_until_due<V>(cached: &CachedRef<V>) -> Duration {
+    let due_at = cached.soft.min(cached.valid.expires());
+    Duration::from_nanos(due_at.nanos().saturating_sub(Clock::new().now().nanos()))
 }
 
 impl<K: fmt::Debug> fmt::Debug for RefreshRegistry<K> {

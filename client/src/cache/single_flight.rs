@@ -528,7 +528,7 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
     }
 
     /// Refreshes a stale value while it is served.
-    async fn refresh(
+    pub(super) async fn refresh(
         self: Arc<Self>,
         key: K,
         fill_right: FillRight<K>,

@@ -17,6 +17,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{OptionFuture, join_all};
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use tracing::Instrument as _;
 
@@ -26,6 +27,9 @@ use super::options::LoadOptions;
 use super::{Cache, Cached, Key};
 use crate::Error;
 use crate::stats::SourceCall;
+
+/// Number of concurrent loads in the default of [`DataSource::load_entries`]: fewer than a usual pool has connections.
+const CONCURRENT_LOADS_MAX: usize = 8;
 
 /// Data source behind a cache: a database, a service.
 ///
@@ -50,6 +54,28 @@ pub trait DataSource<K, V>: Send + Sync + 'static {
         key: &K,
     ) -> impl Future<Output = Result<SourceEntry<V>, Self::Error>> + Send {
         self.load(key).map_ok(SourceEntry::new)
+    }
+
+    /// As [`Self::load_entry`] for several keys, with one result for each, in their order. [`SourcedCache::load_many`] calls
+    /// this method. Default: `load_entry`, for eight keys at a time.
+    ///
+    /// # Errors
+    /// Those of the source that concern all keys.
+    fn load_entries(
+        &self,
+        keys: &[K],
+    ) -> impl Future<Output = Result<Vec<Result<SourceEntry<V>, Self::Error>>, Self::Error>> + Send
+    where
+        K: Sync,
+        V: Send,
+    {
+        async move {
+            let mut entries = Vec::with_capacity(keys.len());
+            for keys in keys.chunks(CONCURRENT_LOADS_MAX) {
+                entries.extend(join_all(keys.iter().map(|key| self.load_entry(key))).await);
+            }
+            Ok(entries)
+        }
     }
 
     /// Writes the value of a key.
@@ -87,7 +113,7 @@ impl<V> SourceEntry<V> {
     }
 
     /// Marks a result that may change without an invalidation. No level of any process serves it for longer
-    /// than this time, not even as a stale value. The minimum in a cluster level is 1 ms.
+    /// than this time, not even as a stale value. With zero, it is not cached at all.
     #[must_use]
     pub fn provisional(self, ttl_max: Duration) -> Self {
         Self { ttl_max: Some(ttl_max), ..self }
@@ -222,7 +248,40 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
         self.cache.load_with_loader(&key, options, loader, stale).await
     }
 
-    /// Writes a value to the source, and updates the caches. If the cache has a Bloom filter, the key is added to it before.
+    /// Returns the values of several keys, in their order, each with its own result. The missing ones come from one call of
+    /// [`DataSource::load_entries`]; see [`Cache::get_or_load_many`].
+    pub async fn load_many(&self, keys: &[K]) -> Vec<Result<Option<Cached<V>>, LoadError>> {
+        self.load_many_with(keys, LoadOptions::new()).await
+    }
+
+    /// As `load_many`, with options.
+    pub async fn load_many_with(
+        &self,
+        keys: &[K],
+        options: LoadOptions,
+    ) -> Vec<Result<Option<Cached<V>>, LoadError>> {
+        let source = Arc::clone(&self.source);
+        let loader = move |keys: Vec<K>| {
+            let source = Arc::clone(&source);
+            async move {
+                let entries = source.load_entries(&keys).await.map_err(Into::into)?;
+                if entries.len() != keys.len() {
+                    let (entries, keys) = (entries.len(), keys.len());
+                    return Err(
+                        format!("load_entries returned {entries} results for {keys} keys").into()
+                    );
+                }
+                let entries = entries.into_iter().map(|entry| entry.map_err(Into::into));
+                Ok::<_, Reason>(keys.into_iter().zip(entries).collect())
+            }
+        };
+        self.cache.load_many_with_loader(keys, options, loader).await
+    }
+
+    /// Writes a value to the source, and updates the caches.
+    ///
+    /// If the cache has a Bloom filter, the key is added to it. During an outage, that is retried like the
+    /// [removal](Cache::remove).
     ///
     /// # Errors
     /// See [`SourceError`]. A failed load after the write is not an error, because the value is stored.
@@ -237,10 +296,10 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
         Q: Sync + ?Sized,
     {
         let key = K::to_key(key);
-        self.cache.levels().add_to_filter(&key).await.map_err(SourceError::Filter)?;
+        self.cache.levels().prepare_filter(&key).await.map_err(SourceError::Filter)?;
         let (source, source_key) = (Arc::clone(&self.source), key.clone());
         let write = async move { source.store(&source_key, &value).await };
-        self.write(key, write, after).await
+        self.write(key, write, Write::Store(after)).await
     }
 
     /// Removes a key from the source, and from the caches.
@@ -255,23 +314,23 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
         let key = K::to_key(key);
         let (source, source_key) = (Arc::clone(&self.source), key.clone());
         let write = async move { source.remove(&source_key).await };
-        self.write(key, write, AfterStore::Remove).await
+        self.write(key, write, Write::Remove).await
     }
 
     async fn write(
         &self,
         key: K,
         write: impl Future<Output = Result<(), S::Error>> + Send + 'static,
-        after: AfterStore,
+        kind: Write,
     ) -> Result<(), SourceError<S::Error>> {
         let cache = self.clone();
         let span = self.cache.levels().parent_span();
         let task = tokio::spawn(async move {
             let write = std::panic::AssertUnwindSafe(write).catch_unwind();
-            let interrupted = RemoveOnDrop { cache: &cache.cache, key: &key };
+            let interrupted = InvalidateOnDrop { cache: &cache.cache, key: &key, kind };
             let result = cache.cache.stats().timed(SourceCall::Write, write).await;
             std::mem::forget(interrupted);
-            cache.finish_write(&key, result, after).instrument(span).await
+            cache.finish_write(&key, result, kind).instrument(span).await
         });
         // A level panicked, or the runtime stopped, after the source write.
         let panicked = |_| {
@@ -286,7 +345,7 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
         &self,
         key: &K,
         result: std::thread::Result<Result<(), S::Error>>,
-        after: AfterStore,
+        kind: Write,
     ) -> Result<(), SourceError<S::Error>> {
         let failure = match result {
             Ok(Ok(())) => None,
@@ -294,14 +353,15 @@ impl<K: Key, V: Send + Sync + 'static, S: DataSource<K, V>> SourcedCache<K, V, S
             Ok(Err(error)) => Some(SourceError::Source(error)),
             Err(_panic) => Some(SourceError::Panicked),
         };
-        let removed = self.cache.remove(key).await;
+        let added = kind.add_to_filter(&self.cache, key);
+        let (added, removed) = tokio::join!(added, self.cache.remove(key));
         if let Some(failure) = failure {
             return Err(failure);
         }
-        let _was_there = removed.map_err(SourceError::StillCached)?;
-        match after {
-            AfterStore::Remove => {}
-            AfterStore::Load => {
+        removed.and(added).map_err(SourceError::StillCached)?;
+        match kind {
+            Write::Remove | Write::Store(AfterStore::Remove) => {}
+            Write::Store(AfterStore::Load) => {
                 if let Err(error) = self.load(key).await {
                     tracing::debug!(%error, "load after a write failed");
                 }
@@ -317,14 +377,35 @@ impl<K: Key, V: Send + Sync + 'static, S> Clone for SourcedCache<K, V, S> {
     }
 }
 
-/// Queues the removal of a key if the runtime ends during a write to the source.
-struct RemoveOnDrop<'a, K: Key, V: Send + Sync + 'static> {
-    cache: &'a Cache<K, V>,
-    key: &'a K,
+/// The kind of a write to the source.
+#[derive(Clone, Copy)]
+enum Write {
+    Store(AfterStore),
+    Remove,
 }
 
-impl<K: Key, V: Send + Sync + 'static> Drop for RemoveOnDrop<'_, K, V> {
+impl Write {
+    /// Adds a stored key again. Since the first time, the filter may have been lost, and refilled without the key.
+    fn add_to_filter<'a, K: Key, V: Send + Sync + 'static>(
+        self,
+        cache: &'a Cache<K, V>,
+        key: &'a K,
+    ) -> impl Future<Output = Result<(), Error>> + Send + 'a {
+        let addition = matches!(self, Self::Store(_)).then(|| cache.levels().add_to_filter(key));
+        OptionFuture::from(addition).map(|result| result.unwrap_or(Ok(())))
+    }
+}
+
+/// Queues the changes that follow a write to the source, if the runtime ends during that write.
+struct InvalidateOnDrop<'a, K: Key, V: Send + Sync + 'static> {
+    cache: &'a Cache<K, V>,
+    key: &'a K,
+    kind: Write,
+}
+
+impl<K: Key, V: Send + Sync + 'static> Drop for InvalidateOnDrop<'_, K, V> {
     fn drop(&mut self) {
+        drop(self.kind.add_to_filter(self.cache, self.key));
         drop(self.cache.levels().remove(self.key));
     }
 }

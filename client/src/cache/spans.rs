@@ -15,8 +15,8 @@ use super::error::Reason;
 use super::key::Prefix;
 use crate::Error;
 use crate::level::{
-    ClusterLevel, Entry, Invalidation, LeaseToken, LookupMode, LookupResult, MonotonicNanos,
-    SetCondition, Validator,
+    ClusterLevel, Entry, Invalidation, LeaseToken, LookupMode, LookupOutcome, LookupResult,
+    MonotonicNanos, SetCondition, Validator,
 };
 
 /// Longer keys are cut.
@@ -125,6 +125,18 @@ fn error_type<T>(result: &Result<T, Error>) -> Option<&'static str> {
     })
 }
 
+/// Records if all keys have an entry, or returns the type of the first error.
+fn end_lookups(span: &Span, results: &[Result<LookupResult, Error>]) -> Option<&'static str> {
+    let error_type = results.iter().find_map(error_type);
+    if error_type.is_none() {
+        let is_hit = |it: &LookupResult| {
+            matches!(it.found, LookupOutcome::Value(_) | LookupOutcome::Negative { .. })
+        };
+        span.record("cache.hit", results.iter().flatten().all(is_hit));
+    }
+    error_type
+}
+
 impl TracedLevel {
     fn span(&self, operation: &'static str, names: &[&[u8]]) -> Span {
         let span = info_span!(
@@ -135,6 +147,7 @@ impl TracedLevel {
             scatterhoard.cache = self.spans.cache,
             scatterhoard.keys_count = names.len() as i64,
             scatterhoard.key = Empty,
+            cache.hit = Empty,
             "error.type" = Empty,
             otel.status_code = Empty,
         );
@@ -151,7 +164,9 @@ impl ClusterLevel for TracedLevel {
         key: &'a [u8],
         mode: LookupMode,
     ) -> BoxFuture<'a, Result<LookupResult, Error>> {
-        traced(self.span("HOARD.GET", &[key]), self.level.lookup(key, mode), error_type).boxed()
+        let span = self.span("HOARD.GET", &[key]);
+        let lookup = self.level.lookup(key, mode);
+        traced(span.clone(), lookup, move |it| end_lookups(&span, std::slice::from_ref(it))).boxed()
     }
 
     fn lookup_many<'a>(
@@ -160,8 +175,8 @@ impl ClusterLevel for TracedLevel {
         mode: LookupMode,
     ) -> BoxFuture<'a, Vec<Result<LookupResult, Error>>> {
         let span = self.span("HOARD.GET", &Vec::from_iter(keys.iter().map(|key| &**key)));
-        traced(span, self.level.lookup_many(keys, mode), |it| it.iter().find_map(error_type))
-            .boxed()
+        let lookups = self.level.lookup_many(keys, mode);
+        traced(span.clone(), lookups, move |it| end_lookups(&span, it)).boxed()
     }
 
     fn wait<'a>(&'a self, key: &'a [u8], at_most: Duration) -> BoxFuture<'a, Result<(), Error>> {

@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tracing::Instrument as _;
 
-use super::batch::BatchLoader;
+use super::batch::{BatchLoader, take_entry};
 use super::error::Reason;
 use super::jitter::Jitter;
 use super::levels::EntryId;
@@ -92,7 +92,7 @@ impl<K: Key, V: Send + Sync + 'static> SingleFlight<K, V> {
         let loader = Arc::clone(loader);
         let load = async move {
             let mut batch = loader(ids.clone()).await?;
-            Ok(ids.iter().map(|id| batch.remove(id).transpose().map(SourceEntry::new)).collect())
+            Ok(ids.iter().map(|id| take_entry(&mut batch, id)).collect())
         };
         if !keys.is_empty() {
             self.start_verification(keys, load.boxed());

@@ -138,9 +138,9 @@ impl<K: Key, V: Send + Sync + 'static> Cache<K, V> {
     /// **If it fails**, the old value may still be in the cluster, and other processes may serve it. The
     /// removal is retried in the background until the cluster confirms it, so do not call it again. Until
     /// then this process loads the key from the source. Removals are lost if they are pending when the
-    /// process ends ([`Self::pending_invalidations`] counts them), or if they exceed the limit of the
-    /// [builder](super::Builder::pending_invalidations_max). A late removal may remove a newer value, which
-    /// is then loaded again.
+    /// process ends ([`Self::pending_invalidations`] counts them). Beyond the limit of the
+    /// [builder](super::Builder::pending_invalidations_max), the cache is [cleared](Self::clear) instead. A late
+    /// removal may remove a newer value, which is then loaded again.
     ///
     /// The same holds if the future is dropped after its first poll, for example by a timeout.
     ///

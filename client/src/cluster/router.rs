@@ -4,6 +4,7 @@
 //! cached values are tracked over one connection. Only [`maintain_slot_map`] changes to another.
 
 mod leader;
+mod outage;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,6 +18,8 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{debug, warn};
 
+pub(super) use self::outage::InOutage;
+use self::outage::Outage;
 use super::tracking::{ConnectionId, Reply, TrackingHandler};
 use crate::background::Background;
 use crate::command::Effect;
@@ -33,6 +36,13 @@ const REDIRECTS_COUNT_AT_ONCE: usize = 2;
 
 /// Pause before a request is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// Duration of a request that fails at once. Without it, a caller that retries in a loop would block the search for a node.
+const FAILURE_DELAY: Duration = Duration::from_millis(1);
+
+/// Error codes of a server that may serve the same request later.
+const TEMPORARY_ERRORS: [&str; 5] =
+    ["CLUSTERDOWN", "TRYAGAIN", "LOADING", "MASTERDOWN", "READONLY"];
 
 /// Delay before the slot map is fetched, so that several reasons cause one request.
 const REFRESH_DELAY: Duration = Duration::from_millis(100);
@@ -56,12 +66,13 @@ pub(super) struct Router {
     is_unavailable: AtomicBool,
     /// Time of the last change to another single server.
     failed_over_at: Mutex<Option<Instant>>,
+    outage: Outage,
 }
 
 /// Target node and commands, each with its position in the batch.
 type Group = (Option<NodeAddr>, Vec<(usize, Command)>);
 
-/// Meaning of an error reply for the request.
+/// Meaning of a failed attempt for the request.
 enum Verdict {
     /// Another node leads the slot, or already has the key.
     Moved(NodeAddr),
@@ -69,12 +80,14 @@ enum Verdict {
     Ask(NodeAddr),
     /// Temporarily unavailable: retry later.
     Retry,
+    /// The node has not answered: retry later, at another one.
+    Unreachable,
     Final(Error),
 }
 
 /// Fetches the slot map when it may be outdated or exceeds its maximum age.
 pub(super) async fn maintain_slot_map(router: Arc<Router>) {
-    let mut is_reachable = true;
+    let mut is_reachable = !router.is_in_outage();
     let mut leader_check_at = Instant::now();
     loop {
         tokio::select! {
@@ -83,7 +96,14 @@ pub(super) async fn maintain_slot_map(router: Arc<Router>) {
             () = sleep(router.config.map_max_age) => {}
             () = router.follow_leader(&mut leader_check_at), if router.config.prefer_leader => {}
         }
-        match router.refresh().await {
+        let result = router.refresh().await;
+        match &result {
+            Err(Error::NotDone(reason)) => {
+                router.outage.record_unreachable(Instant::now(), reason.clone());
+            }
+            Ok(()) | Err(_) => router.outage.record_reachable(),
+        }
+        match result {
             Ok(()) => {
                 if !std::mem::replace(&mut is_reachable, true) {
                     warn!("cluster reachable again");
@@ -103,6 +123,13 @@ pub(super) async fn maintain_slot_map(router: Arc<Router>) {
     }
 }
 
+fn reason_of(error: Error) -> String {
+    match error {
+        Error::NotDone(reason) => reason,
+        other => other.to_string(),
+    }
+}
+
 impl Router {
     pub(super) fn new(config: Config, tracking_handler: Option<Arc<dyn TrackingHandler>>) -> Self {
         Self {
@@ -115,7 +142,29 @@ impl Router {
             round_robin: AtomicUsize::new(0),
             is_unavailable: AtomicBool::new(false),
             failed_over_at: Mutex::default(),
+            outage: Outage::default(),
         }
+    }
+
+    /// Fetches the first slot map, or leaves that to [`maintain_slot_map`] if the settings allow it.
+    pub(super) async fn start(&self) -> Result<(), Error> {
+        let Err(error) = self.refresh().await else { return Ok(()) };
+        let is_temporary = match &error {
+            Error::NotDone(_) => !self.config.addresses.is_empty(),
+            Error::Refused { code, .. } => TEMPORARY_ERRORS.contains(&code.as_str()),
+            _ => false,
+        };
+        if !(is_temporary && self.config.start_without_cluster) {
+            return Err(error);
+        }
+        warn!(%error, "no cluster node reachable; starting without the cluster");
+        self.outage.begin(Instant::now(), reason_of(error));
+        self.refresh_needed.notify_one();
+        Ok(())
+    }
+
+    pub(super) fn is_in_outage(&self) -> bool {
+        self.outage.has_begun(Instant::now())
     }
 
     pub(super) fn config(&self) -> &Config {
@@ -142,12 +191,16 @@ impl Router {
         &self,
         commands: Vec<Command>,
         deadline: Instant,
+        in_outage: InOutage,
     ) -> Vec<Result<Reply, Error>> {
+        if let Err(error) = self.check_reachable(Instant::now(), in_outage).await {
+            return vec![Err(error); commands.len()];
+        }
         let mut outcomes: Vec<Option<Result<Reply, Error>>> =
             commands.iter().map(|_| None).collect();
         let sent = self.group_by_leader(commands).into_iter().map(|(node, group)| async move {
             let (positions, commands): (Vec<_>, Vec<_>) = group.into_iter().unzip();
-            (positions, self.run_pipeline(node, commands, deadline).await)
+            (positions, self.run_pipeline(node, commands, deadline, in_outage).await)
         });
         for (positions, replies) in join_all(sent).await {
             for (position, reply) in positions.into_iter().zip(replies) {
@@ -168,51 +221,39 @@ impl Router {
         &self,
         command: &Command,
         mut request_deadline: RequestDeadline,
+        in_outage: InOutage,
     ) -> Result<Reply, Error> {
         let mut target = self.node_for(command.slot, None);
         let (mut redirects_count, mut asking) = (0, false);
         loop {
+            self.check_reachable(request_deadline.start, in_outage).await?;
             let Some(node) = target else {
                 return Err(Error::NotDone("no node is known".to_owned()));
             };
-            let attempt_deadline = match command.effect {
-                Effect::Reads => request_deadline.with_timeout_max(self.config.read_timeout),
-                Effect::Writes => request_deadline,
+            let (verdict, reason) =
+                match self.attempt(&node, command, asking, request_deadline).await {
+                    Ok(reply) => return Ok(reply),
+                    Err(failure) => failure,
+                };
+            let has_failed = matches!(verdict, Verdict::Retry | Verdict::Unreachable);
+            if has_failed {
+                self.outage.record_failure(request_deadline.start);
+            }
+            (target, asking) = match verdict {
+                Verdict::Final(error) => return Err(error),
+                Verdict::Moved(other) => (Some(other), false),
+                Verdict::Ask(other) => (Some(other), true),
+                Verdict::Retry => (self.node_for(command.slot, None), false),
+                Verdict::Unreachable => (self.node_for(command.slot, Some(&node)), false),
             };
-            let reason = match self.send(&node, command, asking, attempt_deadline).await {
-                SendOutcome::Answered(Value::Error(code, text), _) => {
-                    let reason = format!("{node:?}: {code} {text}");
-                    match self.interpret_error(&node, code, text) {
-                        Verdict::Final(error) => return Err(error),
-                        Verdict::Moved(other) => {
-                            redirects_count += 1;
-                            (target, asking) = (Some(other), false);
-                        }
-                        Verdict::Ask(other) => {
-                            redirects_count += 1;
-                            (target, asking) = (Some(other), true);
-                        }
-                        Verdict::Retry => {
-                            (target, asking) = (self.node_for(command.slot, None), false);
-                            redirects_count = redirects_count.max(REDIRECTS_COUNT_AT_ONCE + 1);
-                        }
-                    }
-                    reason
-                }
-                SendOutcome::Answered(value, connection_id) => {
-                    return Ok(Reply { value, connection_id });
-                }
-                SendOutcome::InDoubt(reason) if command.effect == Effect::Writes => {
-                    self.refresh_needed.notify_one();
-                    return Err(Error::InDoubt(reason));
-                }
-                SendOutcome::NotSent(reason) | SendOutcome::InDoubt(reason) => {
-                    self.refresh_needed.notify_one();
-                    (target, asking) = (self.node_for(command.slot, Some(&node)), false);
-                    redirects_count = redirects_count.max(REDIRECTS_COUNT_AT_ONCE + 1);
-                    reason
-                }
+            redirects_count = match has_failed {
+                true => redirects_count.max(REDIRECTS_COUNT_AT_ONCE + 1),
+                false => redirects_count + 1,
             };
+            if has_failed && in_outage == InOutage::Fail && self.is_in_outage() {
+                sleep(FAILURE_DELAY).await;
+                return Err(Error::NotDone(reason));
+            }
             request_deadline = RequestDeadline::from_deadline(request_deadline.deadline);
             if request_deadline.start >= request_deadline.deadline
                 || redirects_count > REDIRECTS_COUNT_MAX
@@ -224,6 +265,51 @@ impl Router {
                 request_deadline = RequestDeadline::from_deadline(request_deadline.deadline);
             }
         }
+    }
+
+    /// Sends a command once. A failure has its meaning, and its reason for messages.
+    async fn attempt(
+        &self,
+        node: &NodeAddr,
+        command: &Command,
+        asking: bool,
+        request_deadline: RequestDeadline,
+    ) -> Result<Reply, (Verdict, String)> {
+        let attempt_deadline = match command.effect {
+            Effect::Reads => request_deadline.with_timeout_max(self.config.read_timeout),
+            Effect::Writes => request_deadline,
+        };
+        match self.send(node, command, asking, attempt_deadline).await {
+            SendOutcome::Answered(Value::Error(code, text), _) => {
+                let reason = format!("{node:?}: {code} {text}");
+                Err((self.interpret_error(node, code, text), reason))
+            }
+            SendOutcome::Answered(value, connection_id) => {
+                self.outage.record_answer();
+                Ok(Reply { value, connection_id })
+            }
+            SendOutcome::InDoubt(reason) if command.effect == Effect::Writes => {
+                self.refresh_needed.notify_one();
+                Err((Verdict::Final(Error::InDoubt(reason.clone())), reason))
+            }
+            SendOutcome::NotSent(reason) | SendOutcome::InDoubt(reason) => {
+                self.refresh_needed.notify_one();
+                Err((Verdict::Unreachable, reason))
+            }
+        }
+    }
+
+    /// # Errors
+    /// No node is reachable, and the request does not wait for one.
+    async fn check_reachable(&self, now: Instant, in_outage: InOutage) -> Result<(), Error> {
+        let (InOutage::Fail, Some(reason)) = (in_outage, self.outage.unreachable(now)) else {
+            return Ok(());
+        };
+        // The search for a node may have ended with its runtime.
+        self.background.resume();
+        self.refresh_needed.notify_one();
+        sleep(FAILURE_DELAY).await;
+        Err(Error::NotDone(format!("no cluster node is reachable: {reason}")))
     }
 
     /// Groups commands by the leader of their slot, each with its position in the batch. Commands without a
@@ -248,8 +334,10 @@ impl Router {
         node: Option<NodeAddr>,
         mut commands: Vec<Command>,
         deadline: Instant,
+        in_outage: InOutage,
     ) -> Vec<Result<Reply, Error>> {
-        let run_alone = |command| self.run(command, RequestDeadline::from_deadline(deadline));
+        let run_alone =
+            |command| self.run(command, RequestDeadline::from_deadline(deadline), in_outage);
         let (Some(node), true) = (node, commands.len() > 1) else {
             return join_all(commands.iter().map(run_alone)).await;
         };
@@ -295,9 +383,12 @@ impl Router {
         let final_result = |reply| match reply {
             Value::Error(code, text) => match self.interpret_error(node, code, text) {
                 Verdict::Final(error) => Some(Err(error)),
-                Verdict::Moved(_) | Verdict::Ask(_) | Verdict::Retry => None,
+                Verdict::Moved(_) | Verdict::Ask(_) | Verdict::Retry | Verdict::Unreachable => None,
             },
-            value => Some(Ok(value)),
+            value => {
+                self.outage.record_answer();
+                Some(Ok(value))
+            }
         };
         let in_doubt = |command: &Command| match command.effect {
             Effect::Reads => None,
@@ -358,7 +449,7 @@ impl Router {
                 (Some((_, node_addr)), _) => Verdict::Ask(node_addr),
                 (None, _) => Verdict::Final(Error::BadReply(format!("{code} {text}"))),
             },
-            "CLUSTERDOWN" | "TRYAGAIN" | "LOADING" | "MASTERDOWN" | "READONLY" => {
+            temporary if TEMPORARY_ERRORS.contains(&temporary) => {
                 if self.slot_map.read().single_server() == Some(node) {
                     self.is_unavailable.store(true, Ordering::Relaxed);
                 }

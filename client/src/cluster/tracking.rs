@@ -85,7 +85,7 @@ impl Cluster {
     /// # Errors
     /// As [`Self::run`].
     pub async fn run_until(&self, command: Command, deadline: Instant) -> Result<Reply, Error> {
-        self.router.run(&command, RequestDeadline::from_deadline(deadline)).await
+        self.router.run(&command, RequestDeadline::from_deadline(deadline), self.in_outage).await
     }
 
     /// As [`Self::run_many`], with a deadline, and with the connection of each reply. Commands for one slot are
@@ -95,7 +95,7 @@ impl Cluster {
         commands: Vec<Command>,
         deadline: Instant,
     ) -> Vec<Result<Reply, Error>> {
-        self.router.run_many(commands, deadline).await
+        self.router.run_many(commands, deadline, self.in_outage).await
     }
 
     /// Nodes that lead slots, as far as this client knows.

@@ -24,7 +24,7 @@ impl<V: Serialize + DeserializeOwned> Codec<V> for Bincode {
         let start = into.len();
         bincode::serde::encode_into_std_write(value, into, config).map_err(CodecError::encode)?;
         if !round_trip::is_restored(value, self.decode(Bytes::copy_from_slice(&into[start..]))) {
-            round_trip::warn_once::<V>("bincode");
+            return Err(round_trip::not_restored::<V>("bincode"));
         }
         Ok(())
     }

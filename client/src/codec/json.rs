@@ -20,7 +20,7 @@ impl<V: Serialize + DeserializeOwned> Codec<V> for Json {
         let start = into.len();
         serde_json::to_writer(&mut *into, value).map_err(CodecError::encode)?;
         if !round_trip::is_restored(value, serde_json::from_slice(&into[start..])) {
-            round_trip::warn_once::<V>("JSON");
+            return Err(round_trip::not_restored::<V>("JSON"));
         }
         Ok(())
     }

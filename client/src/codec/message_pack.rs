@@ -38,13 +38,9 @@ impl<V: Serialize + DeserializeOwned + 'static> Codec<V> for MessagePack {
         rmp_serde::encode::write_named(into, value).map_err(CodecError::encode)?;
         let restores = |body: &[u8]| round_trip::is_restored(value, decode(body));
         if !restores(&into[start..]) {
-            match human_readable(value).filter(|body| restores(body)) {
-                Some(body) => {
-                    into.truncate(start);
-                    into.extend(body);
-                }
-                None => round_trip::warn_once::<V>("MessagePack"),
-            }
+            let body = human_readable(value).filter(|body| restores(body));
+            into.truncate(start);
+            into.extend(body.ok_or_else(|| round_trip::not_restored::<V>("MessagePack"))?);
         }
         Ok(())
     }

@@ -5,30 +5,25 @@
 //! differs between equal hash tables.
 
 use std::any::type_name;
-use std::collections::BTreeSet;
 use std::fmt::Error;
 use std::hash::{BuildHasher as _, Hash};
 
-use parking_lot::Mutex;
 use serde::ser::{self, Serialize, Serializer};
+
+use super::CodecError;
 
 /// Returns true if the decoded value equals the original.
 pub(super) fn is_restored<V: Serialize, E>(value: &V, decoded: Result<V, E>) -> bool {
     decoded.is_ok_and(|decoded| value.serialize(Fingerprint) == decoded.serialize(Fingerprint))
 }
 
-/// Logs that a value is not restored, once for each type and codec.
-pub(super) fn warn_once<V>(codec: &'static str) {
-    static WARNED: Mutex<BTreeSet<(&str, &str)>> = Mutex::new(BTreeSet::new());
-    let value_type = type_name::<V>();
-    if WARNED.lock().insert((codec, value_type)) {
-        tracing::warn!(
-            codec,
-            value_type,
-            "a cached value will be read back changed or not at all; change its type or the codec \
-             (usual causes: Some(None), a skipped field without a default, a non-finite float in JSON)"
-        );
-    }
+/// The error for a value that is not restored.
+pub(super) fn not_restored<V>(codec: &str) -> CodecError {
+    CodecError::encode(format!(
+        "{codec} would read this {} back changed or not at all; change its type or the codec \
+         (usual causes: Some(None), a skipped field without a default, a non-finite float in JSON)",
+        type_name::<V>()
+    ))
 }
 
 pub(super) fn hash(value: impl Hash) -> u64 {

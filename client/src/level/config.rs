@@ -17,15 +17,24 @@ use crate::Config;
 /// let with_password = LevelConfig::from(connections).max_staleness(Duration::from_millis(500));
 /// # let _ = (by_address, with_password);
 /// ```
+///
+/// It can be deserialized from the fields of a [`Config`], and `max_staleness`.
 #[derive(Clone, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize), serde(deny_unknown_fields))]
 #[non_exhaustive]
 pub struct LevelConfig {
     /// Connection settings.
+    #[cfg_attr(feature = "serde", serde(flatten))]
     pub connections: Config,
     /// Maximum staleness of a value served from the near cache, whatever messages are lost. While cached
     /// values are in use, each node is probed four times in this period, so a shorter one costs more
     /// requests; use several round-trip times. From 4 ms to one hour; default: 200 ms.
+    #[cfg_attr(feature = "serde", serde(with = "humantime_serde", default = "max_staleness"))]
     pub max_staleness: Duration,
+}
+
+fn max_staleness() -> Duration {
+    Duration::from_millis(200)
 }
 
 impl LevelConfig {
@@ -45,7 +54,7 @@ impl LevelConfig {
 
 impl From<Config> for LevelConfig {
     fn from(connections: Config) -> Self {
-        Self { connections, max_staleness: Duration::from_millis(200) }
+        Self { connections, max_staleness: max_staleness() }
     }
 }
 

@@ -70,6 +70,7 @@ mod filters;
 /// ```
 #[derive(Clone)]
 pub struct HoardLevel {
+    cluster: Cluster,
     nodes: Arc<Nodes>,
     hits: Arc<HitReporter>,
     _probe_task: Arc<ProbeTask>,
@@ -77,6 +78,7 @@ pub struct HoardLevel {
 
 /// State shared by the level and its prober.
 struct Nodes {
+    /// Fails at once during an outage.
     cluster: Cluster,
     freshness: Arc<FreshnessMap>,
     waiters: Arc<LoadWaiters>,
@@ -108,25 +110,25 @@ impl HoardLevel {
         let handler =
             PushHandler { freshness: Arc::clone(&freshness), waiters: Arc::clone(&waiters) };
         let cluster = Cluster::connect_tracked(config.connections, Arc::new(handler)).await?;
-        check_server(&cluster).await?;
-        let nodes = Arc::new(Nodes { cluster, freshness, waiters });
+        let nodes = Arc::new(Nodes { cluster: cluster.failing_fast(), freshness, waiters });
+        check_server(&nodes.cluster).await?;
         let probed_nodes = Arc::clone(&nodes);
         let probe = move |node| Arc::clone(&probed_nodes).probe(node);
         let probe_task = nodes.freshness.start_probing(&nodes.cluster, probe).await;
         let hits = Arc::new(HitReporter::start(&nodes.cluster, |_| {}));
-        Ok(Self { nodes, hits, _probe_task: Arc::new(probe_task) })
+        Ok(Self { cluster, nodes, hits, _probe_task: Arc::new(probe_task) })
     }
 
     /// The underlying cluster, over the same connections: for [`Locks`](crate::lock::Locks),
     /// [`IdGenerator`](crate::ids::IdGenerator) and commands.
     #[must_use]
     pub fn cluster(&self) -> &Cluster {
-        &self.nodes.cluster
+        &self.cluster
     }
 }
 
 /// # Errors
-/// [`Error::WrongServer`]. No error if no node answers now: one of them did a moment ago.
+/// [`Error::WrongServer`]. No error if no node answers now.
 async fn check_server(cluster: &Cluster) -> Result<(), Error> {
     match cluster.run(probe_command()).await {
         Err(Error::Refused { code, text }) if code == "ERR" => {

@@ -9,4 +9,5 @@ mod memory;
 mod near;
 mod redis_register;
 mod routing;
+mod settings;
 mod stats;

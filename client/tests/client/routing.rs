@@ -3,17 +3,20 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use scatterhoard_client::ids::{IdError, IdGenerator, IdsConfig};
 use scatterhoard_client::{
     Cache, Cluster, Command, Config, Connector, Error, HoardLevel, Stream, Value,
 };
 use scatterhoard_slots::Slot;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::io::{BufReader, DuplexStream, duplex};
+use tokio::time::{Instant, sleep};
 
 /// A longer argument closes the connection.
 const VALUE_BYTES_MAX: usize = 200_000;
@@ -26,6 +29,8 @@ struct Nodes {
     asked: Arc<Mutex<Vec<String>>>,
     /// The error with which a node answers each `GET`.
     errors: Arc<Mutex<BTreeMap<&'static str, &'static str>>>,
+    /// All nodes close their connections, and refuse new ones.
+    are_down: Arc<AtomicBool>,
 }
 
 /// Behaviour of `a:1`, which is reported as the leader of all slots, for a key.
@@ -72,7 +77,9 @@ impl Nodes {
 
     /// `None`: close the connection.
     fn answer(&self, name: &str, words: &[&str]) -> Option<String> {
-        if words.iter().any(|word| word.len() > VALUE_BYTES_MAX) {
+        if self.are_down.load(Ordering::Relaxed)
+            || words.iter().any(|word| word.len() > VALUE_BYTES_MAX)
+        {
             return None;
         }
         self.asked.lock().push(words.join(" "));
@@ -109,6 +116,9 @@ impl Nodes {
 
 impl Connector for Nodes {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        if self.are_down.load(Ordering::Relaxed) {
+            return std::future::ready(Err(io::ErrorKind::ConnectionRefused.into())).boxed();
+        }
         let (here, there) = duplex(1 << 16);
         tokio::spawn(self.clone().serve(address.to_owned(), there));
         async move { Ok(Box::new(here) as Box<dyn Stream>) }.boxed()
@@ -243,5 +253,76 @@ fn a_level_continues_in_the_next_runtime() {
             assert_eq!(first_write, Ok(()));
         });
         assert!(nodes.asked_count("TOUCH n:1") > 0 && nodes.asked_count("CLUSTER SLOTS") > 0);
+    }
+}
+
+/// Returns true if a call gives up without a pause for a retry, in simulated time.
+async fn fails_at_once<T, E>(call: impl Future<Output = Result<T, E>>) -> bool {
+    let began = Instant::now();
+    call.await.is_err() && began.elapsed() < Duration::from_millis(50)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_can_start_without_its_cluster_and_uses_it_later() {
+    let nodes = Nodes::default();
+    nodes.are_down.store(true, Ordering::Relaxed);
+    let mut config = Config::new(["a:1", "b:1"]);
+    config.connector = Arc::new(nodes.clone());
+    assert!(matches!(HoardLevel::connect(config.clone()).await, Err(Error::NotDone(_))));
+    config.start_without_cluster = true;
+    let level = HoardLevel::connect(config).await.unwrap();
+    let ids = IdGenerator::lease(level.cluster().clone(), IdsConfig::new("n")).await.unwrap();
+    let ids = Arc::new(ids);
+    assert_eq!(ids.next().await, Err(IdError::NoNumber));
+    ids.close().await;
+    let cache = Cache::<u64, u64>::builder("n").near_bytes(1 << 20).cluster(level).build().unwrap();
+    assert!(fails_at_once(cache.get(&1)).await && fails_at_once(cache.set(&1, 1)).await);
+    let loaded = cache.get_or_load(&1, async || Ok::<_, String>(Some(7))).await;
+    assert_eq!(loaded.unwrap().as_deref(), Some(&7));
+
+    nodes.are_down.store(false, Ordering::Relaxed);
+    sleep(Duration::from_secs(3)).await;
+    for _ in 0..10 {
+        assert_eq!(cache.get(&1).await, Ok(None));
+        sleep(Duration::from_millis(30)).await;
+    }
+    assert!(cache.stats().counts().near.hits > 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_an_outage_only_the_requests_of_a_clone_fail_at_once() {
+    let nodes = Nodes::default();
+    let cluster = nodes.connect().await;
+    let fast = cluster.failing_fast();
+    for is_reachable in [false, true] {
+        let set_broken = |is_broken: bool| match is_reachable {
+            false => nodes.are_down.store(is_broken, Ordering::Relaxed),
+            true => {
+                *nodes.errors.lock() =
+                    is_broken.then_some(("a:1", "CLUSTERDOWN")).into_iter().collect()
+            }
+        };
+        let repair_after = async |time| {
+            sleep(time).await;
+            set_broken(false);
+        };
+        set_broken(true);
+        let (short, ()) =
+            tokio::join!(fast.run(get("k")), repair_after(Duration::from_millis(300)));
+        assert_eq!(short, text("k of a:1"), "a short failure is no outage");
+
+        set_broken(true);
+        for _ in 0..3 {
+            assert!(matches!(fast.run(get("k")).await, Err(Error::NotDone(_))));
+        }
+        assert!(cluster.is_in_outage());
+        assert!(
+            fails_at_once(fast.run(get("k"))).await
+                && fails_at_once(fast.get_many(&["a", "b"])).await
+        );
+        let (waited, ()) =
+            tokio::join!(cluster.run(get("k")), repair_after(Duration::from_secs(1)));
+        assert_eq!(waited, text("k of a:1"));
+        assert_eq!(fast.run(get("k")).await, text("k of a:1"));
     }
 }

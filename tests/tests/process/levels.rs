@@ -12,7 +12,7 @@ use scatterhoard_client::level::{
     ClusterLevel, HoardLevel, LevelConfig, LookupMode, LookupOutcome, SetCondition, Validator,
 };
 use scatterhoard_client::lock::Locks;
-use scatterhoard_client::{Clock, Cluster as Client, Error};
+use scatterhoard_client::{Clock, Cluster as Client, Command, Error};
 use scatterhoard_client_redis::RedisLevel;
 use scatterhoard_tests::process::{Cluster, runtime, sleep_for};
 use scatterhoard_writes::{Counter, Writes};
@@ -76,6 +76,35 @@ fn the_library_shares_the_keys_of_a_standalone_port_and_fails_over() {
         assert_write_invalidates_all(&pair, &cached).await;
         served_validator(&*pair.ours, &key(0)).await;
         assert_eq!(suite::value(&*pair.ours, &key(0)).await.as_deref(), Some(&b"new"[..]));
+    });
+}
+
+#[test]
+fn processes_ensure_one_filter_and_an_addition_restores_its_size_after_a_loss() {
+    let cluster = Cluster::new(1);
+    runtime().block_on(async {
+        let level = level(&config(&cluster)).await;
+        let ensure = async || {
+            let guard = BloomGuard::new(level.clone(), "filter");
+            let items = async || std::io::Result::Ok((0..2500).map(key));
+            guard.ensure(5000, 1e-9, items).await.expect("it is repeatable");
+            guard
+        };
+        tokio::join!(ensure(), ensure());
+        let guard = ensure().await;
+        assert_eq!(guard.may_exist("nobody").await, Ok(false));
+
+        level.cluster().delete("filter").await.expect("the cluster is up");
+        guard.add("new").await.expect("it creates the filter");
+        let deadline = Instant::now() + suite::TIMEOUT;
+        while guard.may_exist("nobody").await != Ok(false) {
+            assert!(Instant::now() < deadline, "the filter is not refilled");
+            sleep(Duration::from_millis(10)).await;
+        }
+        assert_eq!(guard.may_exist_many(&[key(2499), "new".to_owned()]).await, Ok(vec![true; 2]));
+        let info = Command::read("BF.INFO").key("filter").arg("CAPACITY");
+        let info = format!("{:?}", level.cluster().run(info).await);
+        assert!(info.contains("Integer(5000)"), "{info}");
     });
 }
 

@@ -7,6 +7,8 @@
 use std::slice;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::OptionFuture;
 use tokio_util::sync::CancellationToken;
 
 use super::{ClusterTier, Levels};
@@ -31,7 +33,7 @@ enum NearKeys<'a, K> {
     One(&'a K),
     /// Also for a tag: only the cluster level knows its keys, and its invalidations arrive later.
     All,
-    /// Another change of the same call removes them.
+    /// Another change of the same call removes them, or there are none.
     None,
 }
 
@@ -53,6 +55,35 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
                 None => Ok(self.get_near(key).is_some_and(|cached| cached.value.is_some())),
             }
         }
+    }
+
+    /// Adds a key to the Bloom filter, before it is written to the source.
+    ///
+    /// # Errors
+    /// It was not added, and [`Self::add_to_filter`] could not make up for that.
+    pub(crate) async fn prepare_filter(&self, key: &K) -> Result<(), Error> {
+        let Some(filter) = &self.filter else { return Ok(()) };
+        match self.write_cluster(filter.insert(key.name())).await {
+            Err(error)
+                if error.is_unavailable() && self.cluster.is_some() && !self.pending.is_full() =>
+            {
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Adds a key to the Bloom filter, after it was written to the source. It begins and is retried as [`Self::remove`].
+    pub(crate) fn add_to_filter(
+        &self,
+        key: &K,
+    ) -> impl Future<Output = Result<(), Error>> + Send + use<'_, K, V> {
+        let addition = self.filter.as_ref().map(|filter| {
+            let (item, number) = (key.name(), self.pending.next_number());
+            let change = self.begin(NearKeys::None, Target::Absence(item.clone()), number);
+            self.invalidate(vec![change], filter.insert(item))
+        });
+        OptionFuture::from(addition).map(|result| result.unwrap_or(Ok(())))
     }
 
     /// Invalidates all entries with one of these tags, with retries as in [`Self::remove`].

@@ -237,9 +237,14 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
         LookupMode::Lease { lasts: self.settings.lease(), stale: true }
     }
 
-    fn lookup_near(&self, key: &K) -> CacheLookup<K, V> {
+    /// The permission to fill a key of a cache without a cluster level.
+    pub(crate) fn local_fill_right(&self, key: &K) -> FillRight<K> {
         let invalidations = self.tag_index.invalidations();
-        let fill_right = FillRight::Local { ticket: self.inflight.begin(key), invalidations };
+        FillRight::Local { ticket: self.inflight.begin(key), invalidations }
+    }
+
+    fn lookup_near(&self, key: &K) -> CacheLookup<K, V> {
+        let fill_right = self.local_fill_right(key);
         match self.get_near(key) {
             Some(cached) if Clock::new().now() < cached.soft => CacheLookup::Fresh(cached),
             Some(cached) => CacheLookup::Stale { cached, fill_right: Some(fill_right) },

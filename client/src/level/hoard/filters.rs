@@ -12,7 +12,8 @@ use futures_util::future::BoxFuture;
 
 use super::{HoardLevel, MonotonicNanos, Validator};
 use crate::bloom::{
-    FilterAnswers, FilterBackend, add_command, exists_command, parse_flags, reserve_command,
+    FilterAnswers, FilterBackend, FilterSize, add_command, exists_command, insert_command,
+    parse_flags, reserve_command,
 };
 use crate::level::ClusterLevel;
 use crate::{Clock, Error};
@@ -45,6 +46,19 @@ impl FilterBackend for HoardLevel {
         async move {
             let _write_barrier = self.nodes.freshness.begin_write(filter);
             parse_flags(self.nodes.cluster.run(add_command(filter, items)).await?)
+        }
+        .boxed()
+    }
+
+    fn insert<'a>(
+        &'a self,
+        filter: &'a [u8],
+        size: FilterSize,
+        items: &'a [Bytes],
+    ) -> BoxFuture<'a, Result<Vec<bool>, Error>> {
+        async move {
+            let _write_barrier = self.nodes.freshness.begin_write(filter);
+            parse_flags(self.nodes.cluster.run(insert_command(filter, size, items)).await?)
         }
         .boxed()
     }

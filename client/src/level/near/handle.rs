@@ -164,3 +164,10 @@ impl<V: PartialEq> PartialEq for Cached<V> {
 }
 
 impl<V: Eq> Eq for Cached<V> {}
+
+#[cfg(feature = "serde")]
+impl<V: serde::Serialize> serde::Serialize for Cached<V> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        V::serialize(self, serializer)
+    }
+}

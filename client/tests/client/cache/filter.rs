@@ -12,8 +12,10 @@ use scatterhoard_client::bloom::{BloomGuard, FilterAnswers, FilterBackend, KeyGu
 use scatterhoard_client::cache::{AfterStore, SourceError};
 use scatterhoard_client::level::{MonotonicNanos, Validator};
 use scatterhoard_client::{Cache, Error};
+use tokio::time::sleep;
 
-use super::world::{self, World};
+use super::log::Log;
+use super::world::{self, SECOND, World};
 
 /// A filter without false positives.
 #[derive(Clone, Default)]
@@ -83,7 +85,7 @@ async fn a_key_that_the_filter_excludes_is_not_loaded() {
     assert_eq!(loads.load(Ordering::Relaxed), 1);
 
     let many = cache.get_or_load_many(&[1, 2, 3], async |ids: Vec<u64>| {
-        Ok::<_, String>(ids.into_iter().map(|id| (id, Ok(id))).collect())
+        Ok::<_, String>(ids.into_iter().map(|id| (id, id)).collect())
     });
     let many: Vec<_> = many.await.into_iter().map(|it| it.unwrap().map(|it| *it)).collect();
     assert_eq!(many, [Some(10), None, None]);
@@ -103,9 +105,61 @@ async fn a_key_is_added_to_the_filter_before_it_is_stored() {
     assert_eq!(world::load(&versions, 2).await.unwrap(), None);
     versions.store(&2, 0, AfterStore::Remove).await.unwrap();
     assert_eq!(world::load(&versions, 2).await.unwrap(), Some(1));
+}
 
+#[tokio::test(start_paused = true)]
+async fn a_store_in_an_outage_writes_and_its_key_reaches_the_filter_later() {
+    let (filter, world) = (Exact::default(), World::new());
+    let guard = || KeyGuard::new(filter.clone(), "filter");
+    guard().seal().await.unwrap();
+    let versions =
+        world.process_with(|it| it.key_guard(guard()).pending_invalidations_max(1)).cache;
     filter.is_down.store(true, Ordering::Relaxed);
     let stored = versions.store(&3, 0, AfterStore::Remove).await;
-    assert!(matches!(stored, Err(SourceError::Filter(Error::NotDone(_)))), "{stored:?}");
-    assert_eq!(world.source.newest(3), 0, "nothing was written");
+    assert!(matches!(stored, Err(SourceError::StillCached(Error::NotDone(_)))), "{stored:?}");
+    let beyond_limit = versions.store(&4, 0, AfterStore::Remove).await;
+    assert!(matches!(beyond_limit, Err(SourceError::Filter(_))), "{beyond_limit:?}");
+    assert_eq!((world.source.newest(3), world.source.newest(4)), (1, 0));
+
+    filter.is_down.store(false, Ordering::Relaxed);
+    assert_eq!(world::load(&versions, 3).await.unwrap(), Some(1), "before the retry");
+    sleep(5 * SECOND).await;
+    assert_eq!(guard().may_exist(&3).await, Ok(true));
+    assert_eq!(versions.cache().pending_invalidations(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_filter_is_filled_after_an_outage_at_the_start_and_after_its_loss() {
+    let log = Log::default();
+    let _guard = log.listen();
+    let filter = Exact::default();
+    let guard = KeyGuard::<u64, _>::new(filter.clone(), "filter");
+    filter.is_down.store(true, Ordering::Relaxed);
+    guard.ensure(100, 0.01, async || Ok::<_, String>(0..2500)).await.unwrap();
+    filter.is_down.store(false, Ordering::Relaxed);
+    for losses_count in 1..=2 {
+        assert_eq!((guard.is_sealed().await, guard.may_exist(&2500).await), (Ok(false), Ok(true)));
+        sleep(10 * SECOND).await;
+        assert_eq!(
+            (guard.may_exist(&2499).await, guard.may_exist(&2500).await),
+            (Ok(true), Ok(false))
+        );
+        assert_eq!(log.warnings().iter().filter(|it| it.contains("lost")).count(), losses_count);
+        filter.items.lock().clear();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_filter_that_is_lost_during_a_fill_is_not_sealed_without_the_keys_of_that_time() {
+    let filter = Exact::default();
+    let guard = KeyGuard::<u64, _>::new(filter.clone(), "filter");
+    let reads_count = AtomicUsize::new(0);
+    // Key 2 is added and stored after the first read of the source, and before the loss.
+    let keys = move || {
+        let is_first = reads_count.fetch_add(1, Ordering::Relaxed) == 0;
+        filter.items.lock().retain(|_| !is_first);
+        std::future::ready(Ok::<_, String>(if is_first { 1..2 } else { 1..3 }))
+    };
+    guard.ensure(100, 0.01, keys).await.unwrap();
+    assert_eq!((guard.may_exist(&2).await, guard.may_exist(&3).await), (Ok(true), Ok(false)));
 }

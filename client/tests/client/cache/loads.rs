@@ -275,7 +275,7 @@ async fn a_panic_of_a_batch_loader_is_an_error_for_each_key() {
     let cache = process.cache.cache();
     let panics = cache.get_or_load_many(&[1, 2], |ids| {
         assert!(ids.is_empty(), "too many");
-        async { Ok::<_, String>(HashMap::new()) }
+        async { Ok::<_, String>(HashMap::<_, u64>::new()) }
     });
     let found = panics.await;
     assert!(found.iter().all(|end| matches!(end, Err(LoadError::Panicked(_)))));

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use scatterhoard_client::cache::{AfterStore, BreakerSettings, LoadError, SourcedCache};
@@ -105,6 +106,7 @@ impl World {
                 .ttl(ttl)
                 .verify(verified_share)
                 .verify_delay(VERIFY_DELAY)
+                .pending_invalidations_max(if seed.is_multiple_of(3) { 1 } else { 1000 })
                 .degraded_loads_max(1 + rng.below(3) as usize)
                 .not_found_ttl(100 * MS)
                 .timeout_hard(200 * MS)
@@ -288,6 +290,10 @@ impl World {
                 Ok(rows)
             }
         });
+        let load = match process.number % 2 {
+            0 => load.left_future(),
+            _ => process.cache.load_many_with(&ids, self.options()).right_future(),
+        };
         let found = timeout(10_000 * MS, self.maybe_drop(15, load))
             .await
             .unwrap_or_else(|_| panic!("seed {seed}: a load hangs"));

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use scatterhoard_client::cache::{Refresh, SourcedCache};
+use scatterhoard_client::cache::{PutOptions, Refresh, SourcedCache};
 use tokio::time::sleep;
 
 use super::source::{Row, Table, Version};
@@ -134,4 +134,38 @@ async fn the_number_of_concurrent_refreshes_is_limited() {
     most.store(0, std::sync::atomic::Ordering::Relaxed);
     sleep(10 * SECOND).await;
     assert_eq!(most.load(std::sync::atomic::Ordering::Relaxed), 4);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refreshes_continue_after_a_set_and_no_caller_waits_for_them() {
+    let world = World::new();
+    for cache in [world.process().cache, world.process_near().cache, world.alone()] {
+        let refresh = Refresh::every(SECOND).idle(60 * SECOND);
+        read(&cache, refresh).await;
+        for options in [PutOptions::new(), PutOptions::new().forever()] {
+            cache.cache().set_with(&1, 0, options).await.unwrap();
+            let (version, loads) = (world.source.write(1, Row::Stored), world.loads_count());
+            for _ in 0..120 {
+                assert!(cache.cache().exists(&1).await.unwrap());
+                sleep(10 * MS).await;
+            }
+            assert_eq!(cache.cache().get(&1).await.unwrap().as_deref(), Some(&version));
+            assert!(world.loads_count() - loads <= 2);
+        }
+        cache.cache().stop_refreshing(&1);
+        cache.cache().remove(&1).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn refreshes_replace_a_not_found_of_a_plain_load() {
+    let world = World::new();
+    for cache in [world.process_near().cache, world.alone()] {
+        world.source.write(1, Row::Removed);
+        assert_eq!(cache.load(&1).await.unwrap(), None);
+        let version = world.source.write(1, Row::Stored);
+        assert_eq!(read(&cache, Refresh::every(SECOND)).await, None);
+        sleep(SECOND + 200 * MS).await;
+        assert_eq!(cache.cache().get(&1).await.unwrap().as_deref(), Some(&version));
+    }
 }

@@ -63,12 +63,14 @@ async fn loads_and_requests_have_spans_but_near_hits_have_none() {
     let load = |count| format!("caller/scatterhoard.load {}", fields(count));
     let inner = "caller/scatterhoard.load/query".to_owned();
     let fill = || request("HOARD.FILL", 1);
-    assert_eq!(read().await, [request("HOARD.GET", 1), load(1), inner, fill()]);
-    assert_eq!(read().await, [request("HOARD.GET", 1)]);
+    let lookup = |count, is_hit| format!("{} cache.hit={is_hit}", request("HOARD.GET", count));
+    assert_eq!(read().await, [lookup(1, false), load(1), inner, fill()]);
+    assert_eq!(read().await, [lookup(1, true)]);
     assert_eq!(read().await, [""; 0]);
 
-    let batch = cache.get_or_load_many(&[1, 2, 3], async |_| Ok::<_, String>(HashMap::new()));
-    assert_eq!(spans_of(batch.boxed()).await, [request("HOARD.GET", 2), load(2), fill(), fill()]);
+    let batch =
+        cache.get_or_load_many(&[1, 2, 3], async |_| Ok::<_, String>(HashMap::<_, u64>::new()));
+    assert_eq!(spans_of(batch.boxed()).await, [lookup(2, false), load(2), fill(), fill()]);
     assert_eq!(spans_of(process.cache.remove(&1).boxed()).await, [request("DEL", 1)]);
 
     let plain = world.process().cache;

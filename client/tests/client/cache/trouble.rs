@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
-use scatterhoard_client::Error;
 use scatterhoard_client::cache::{AfterStore, BreakerSettings, LoadError, SourceError, WriteError};
+use scatterhoard_client::{Error, PutOptions};
 use tokio::time::{Instant, sleep};
 
 use super::double::BOUND;
@@ -278,13 +278,22 @@ async fn a_value_set_after_a_lost_removal_is_not_removed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_number_of_pending_removals_is_limited() {
-    let world = World::new();
-    let process = world.process_with(|cache| cache.pending_invalidations_max(10));
-    process.link.set_down(true);
-    let keys: Vec<_> = (0..100).collect();
-    assert!(process.cache.cache().remove_many(&keys).await.iter().all(Result::is_err));
-    assert_eq!(process.cache.cache().pending_invalidations(), 10);
+async fn invalidations_beyond_the_limit_clear_the_cache() {
+    for is_last_a_tag in [false, true] {
+        let world = World::new();
+        let process = world.process_with(|cache| cache.pending_invalidations_max(10));
+        let (cache, other) = (process.cache.cache(), world.process().cache);
+        cache.set_with(&99, 1, PutOptions::new().tags(["tag"])).await.unwrap();
+        process.link.set_down(true);
+        let keys: Vec<_> = (0..100 - u64::from(is_last_a_tag)).collect();
+        assert!(cache.remove_many(&keys).await.iter().all(Result::is_err));
+        assert!(!is_last_a_tag || cache.invalidate_tag("tag").await.is_err());
+        let pending = cache.pending_invalidations();
+        process.link.set_down(false);
+        sleep(10 * SECOND).await;
+        assert_eq!(other.cache().get(&99).await, Ok(None));
+        assert_eq!((pending, cache.pending_invalidations()), (11, 0));
+    }
 }
 
 #[tokio::test(start_paused = true)]

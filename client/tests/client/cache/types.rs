@@ -144,19 +144,24 @@ fn values_that_serde_buffers_are_restored() {
     assert_eq!(log.warnings(), [""; 0]);
 }
 
-#[test]
-fn a_value_that_is_not_restored_causes_one_warning() {
-    fn check<V: 'static>(format: &ValueFormat<V>, value: &V, stored: &[u8]) {
+#[tokio::test(start_paused = true)]
+async fn a_value_that_is_not_restored_is_not_cached() {
+    async fn check<V: Clone + Debug + Send + Sync + 'static>(format: ValueFormat<V>, value: V) {
         let log = Log::default();
         let _guard = log.listen();
-        for _ in 0..2 {
-            assert_eq!(format.encode(value).expect("an encoding"), stored);
+        let cache = cache(&World::new(), format);
+        for _ in 0..3 {
+            let source = value.clone();
+            let loaded = cache.get_or_load(&1, async || Ok::<_, String>(Some(source))).await;
+            assert_eq!(format!("{:?}", loaded.expect("loaded")), format!("{:?}", Some(&value)));
         }
-        assert_eq!(log.warnings().len(), 1);
+        assert_eq!(log.warnings(), ["loaded value not stored"]);
+        let error = cache.set(&1, value).await.expect_err("not restored").to_string();
+        assert!(error.contains("back changed"), "{error}");
     }
-    check(&ValueFormat::default(), &Some(None::<u8>), b"\x80\xc0");
-    check(&ValueFormat::default(), &One { v: Some(Value::Null) }, b"\x80\x81\xa1v\xc0");
-    check(&ValueFormat::new(Json), &Some(None::<u8>), b"\x81null");
-    check(&ValueFormat::new(Json), &Some(f64::INFINITY), b"\x81null");
-    check(&ValueFormat::new(Json), &f64::NAN, b"\x81null");
+    check(ValueFormat::default(), Some(None::<u8>)).await;
+    check(ValueFormat::default(), One { v: Some(Value::Null) }).await;
+    check(ValueFormat::new(Json), Some(None::<u8>)).await;
+    check(ValueFormat::new(Json), Some(f64::INFINITY)).await;
+    check(ValueFormat::new(Json), f64::NAN).await;
 }

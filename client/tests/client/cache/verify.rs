@@ -54,8 +54,8 @@ async fn a_value_that_changes_back_is_no_mismatch() {
 #[tokio::test(start_paused = true)]
 async fn values_are_compared_as_the_cache_returns_them() {
     let _guard = Log::default().listen();
-    // Each set has its own order, and MessagePack restores `Some(None)` as `None`.
-    let row = |count, ratio: f64| (HashSet::<u16>::from_iter(0..count), ratio, Some(None::<u8>));
+    // Each set has its own order.
+    let row = |count, ratio: f64| (HashSet::<u16>::from_iter(0..count), ratio);
     let cache = Cache::<u64, _>::builder("row").cluster(World::new().store.link());
     let cache = cache.verify(1.0).build().unwrap();
     for (count, ratio, mismatches) in [(2000, 0.5, 0), (2000, f64::NAN, 0), (2001, f64::NAN, 1)] {
