@@ -22,7 +22,8 @@ use crate::stats::Counts;
 /// let often = Batching { period: Duration::from_millis(100), ..Batching::default() };
 /// # let _ = often;
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Batching {
     /// Maximum number of rows in a batch. Default: 1000.
     pub count: usize,
@@ -31,6 +32,7 @@ pub struct Batching {
     pub bytes: usize,
     /// Maximum age of the oldest row when its batch is flushed, if the sink is not busy. Default: 1 s. This
     /// is also how much a crash can lose while the sink works.
+    #[serde(with = "humantime_serde")]
     pub period: Duration,
 }
 

@@ -142,11 +142,11 @@ pub use transactional::{BatchCounts, RejectedRow, SinkError, TransactionalSink};
 #[cfg(feature = "cluster")]
 pub use transport::Transport;
 #[cfg(feature = "cluster")]
-pub use worker::{FlushError, Worker, WorkerBuilder, WorkerReport};
+pub use worker::{FlushError, Worker, WorkerBuilder, WorkerConfig, WorkerReport};
 #[cfg(feature = "cluster")]
 pub use writes::{
     Clear, Column, Counter, Field, List, Map, OnConflict, Statement, WaitError, WriteError, Writes,
-    WritesBuilder, kind,
+    WritesBuilder, WritesConfig, kind,
 };
 
 /// The examples of the guide, compiled as doctests.

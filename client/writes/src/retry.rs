@@ -13,13 +13,16 @@ use tokio::time::Instant;
 /// immediately, so that a long failure does not fill the buffer.
 ///
 /// During a shutdown, a pause takes at most half of the time until the deadline.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct Retry {
     /// Maximum number of attempts, including the first one. Default: 5.
     pub attempts: u32,
     /// Pause after the first attempt. Default: 100 ms.
+    #[serde(with = "humantime_serde")]
     pub delay_min: Duration,
     /// Maximum pause. Default: 5 s.
+    #[serde(with = "humantime_serde")]
     pub delay_max: Duration,
 }
 

@@ -278,7 +278,7 @@ impl SqlSink {
         writes: &Writes,
         row: &Row<'_>,
     ) -> Result<Option<RowContent>, Reason> {
-        let loaded = with_database!(self, database => database.load_with_pending(writes, row, Form::Values, &[]).await);
+        let loaded = with_database!(self, database => database.load_with_pending(writes, row, None, Form::Values, &[]).await);
         Ok(loaded?.content)
     }
 }

@@ -32,6 +32,11 @@ pub trait Transport: Send + Sync + 'static {
         let _ = bucket;
         std::future::ready(None).boxed()
     }
+
+    /// Returns true if retries are in vain: see [`Cluster::is_in_outage`]. Default: false.
+    fn is_in_outage(&self) -> bool {
+        false
+    }
 }
 
 /// Returns true if the node must not log the request yet (`UPGRADE`), or cannot decode it (`ERR`).
@@ -64,8 +69,17 @@ impl Transport for Cluster {
         let time = self.run(Command::read("EVAL_RO").arg(TIME_SCRIPT).arg("1").key(bucket));
         time.map(|time| u64::try_from(time.ok()?.into_integer().ok()?).ok()).boxed()
     }
+
+    fn is_in_outage(&self) -> bool {
+        Self::is_in_outage(self)
+    }
 }
 
 async fn run(cluster: &Cluster, command: Command) -> Result<Bytes, Error> {
-    cluster.run(command).await?.into_bytes()?.ok_or_else(|| Value::Nil.unexpected("bytes"))
+    cluster
+        .failing_fast()
+        .run(command)
+        .await?
+        .into_bytes()?
+        .ok_or_else(|| Value::Nil.unexpected("bytes"))
 }

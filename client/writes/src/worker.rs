@@ -22,11 +22,13 @@ use crate::{BatchCounts, TransactionalSink, Transport, Writes};
 mod allow_list;
 mod bucket;
 mod checks;
+mod config;
 
 use allow_list::AllowList;
 pub(crate) use allow_list::RunningWorkers;
 use bucket::{BucketWorker, Next};
 use checks::Checks;
+pub use config::WorkerConfig;
 
 /// Maximum pause after an error: after an outage, all batches are written within seconds.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(2);

@@ -19,11 +19,13 @@ use crate::worker::RunningWorkers;
 use crate::{Reason, SinkError, TransactionalSink, Transport};
 
 mod columns;
+mod config;
 mod producer;
 mod statement;
 mod waiting;
 
 pub use columns::{Clear, Column, Counter, Field, List, Map, kind};
+pub use config::WritesConfig;
 use producer::{Producer, RowOperation, Written};
 pub use statement::{OnConflict, Statement};
 pub use waiting::WaitError;
@@ -77,6 +79,7 @@ struct Shared {
     producers: Vec<Arc<Producer>>,
     timeout: Duration,
     when_full: WhenFull,
+    in_outage: Option<Box<DirectWrite>>,
     workers: RunningWorkers,
 }
 
@@ -163,13 +166,14 @@ impl From<SinkError> for WriteError {
     }
 }
 
-/// Builder for [`Writes`]: name of the queue, timeout, and the action at the memory limit.
+/// Builder for [`Writes`]: name of the queue, timeout, and the actions at the memory limit and during an outage.
 #[must_use]
 pub struct WritesBuilder {
     queue: String,
     transport: Arc<dyn Transport>,
     timeout: Duration,
     when_full: WhenFull,
+    in_outage: Option<Box<DirectWrite>>,
 }
 
 impl Writes {
@@ -191,6 +195,7 @@ impl Writes {
             transport: Arc::new(cluster),
             timeout: TIMEOUT,
             when_full: WhenFull::Fail,
+            in_outage: None,
         }
     }
 
@@ -403,7 +408,7 @@ impl Writes {
         E: Into<Reason>,
         F: Future<Output = Result<(Option<RowContent>, BatchNumber), E>>,
     {
-        let bucket = self.producer(row).bucket();
+        let bucket = self.bucket(row);
         for _ in 0..LOAD_ATTEMPTS_MAX {
             let (content, written) = load(bucket.to_owned()).await.map_err(Into::into)?;
             let pending = self.pending(row).await?;
@@ -416,7 +421,8 @@ impl Writes {
                 both.iter().any(|it| it.complete().any(|it| is_kind(it.change)))
             };
             let is_provisional = has(|it| !only_increases(it));
-            let is_new = has(|it| matches!(it, Change::Put(_)))
+            // A statement has the effect of a `put`, or the load fails.
+            let is_new = has(|it| matches!(it, Change::Put(_) | Change::Statement { .. }))
                 && (content.is_none() || has(|it| *it == Change::Delete));
             let defaults = if is_new { defaults.await? } else { RowContent::new() };
             let content = pending.combine_with_defaults(content, written, &defaults)?;
@@ -460,6 +466,11 @@ impl Writes {
         &self.shared.queue
     }
 
+    /// The name of the bucket of a row.
+    pub(crate) fn bucket(&self, row: &Row<'_>) -> &str {
+        self.producer(row).bucket()
+    }
+
     fn producer(&self, row: &Row<'_>) -> &Arc<Producer> {
         &self.shared.producers[usize::from(row.bucket().number())]
     }
@@ -474,6 +485,9 @@ impl Writes {
         let result = match producer.write((row, operation)).await {
             Ok(Written::Accepted) => Ok(()),
             Ok(Written::Full(operation)) => self.write_to_full(producer, operation).await,
+            Ok(Written::Unavailable(operation, reason)) => {
+                self.write_in_outage(operation, reason).await
+            }
             Err(error) => Err(error),
         };
         let outcome = match &result {
@@ -513,18 +527,28 @@ impl Writes {
             match producer.write(operation).await? {
                 Written::Accepted => return Ok(()),
                 Written::Full(returned) => operation = returned,
+                Written::Unavailable(operation, reason) => {
+                    return self.write_in_outage(operation, reason).await;
+                }
             }
+        }
+    }
+
+    /// The bucket has certainly not accepted the operation, and its pending ones are unknown.
+    async fn write_in_outage(
+        &self,
+        operation: RowOperation,
+        reason: String,
+    ) -> Result<(), WriteError> {
+        match &self.shared.in_outage {
+            Some(write) if !is_delayed(&operation.1) => write_directly(&**write, operation).await,
+            Some(_) | None => Err(WriteError::NotDone(reason)),
         }
     }
 
     /// Returns true if the operation can be written now: it has no delay, and the row has no pending operations.
     async fn is_next(&self, (row, operation): &RowOperation) -> bool {
-        let is_delayed = matches!(
-            operation,
-            OperationV2::V1(Operation::Statement { delay_ms: 1.., .. })
-                | OperationV2::StatementWithValue { delay_ms: 1.., .. }
-        );
-        !is_delayed
+        !is_delayed(operation)
             && self.pending(row).await.is_ok_and(|pending| {
                 pending.frozen_changes.is_empty() && pending.newer_changes.is_empty()
             })
@@ -534,6 +558,21 @@ impl Writes {
 /// Databases rarely reject such a change, and the most read rows always have one pending.
 fn only_increases(change: &Change) -> bool {
     matches!(change, Change::Update(columns) if columns.iter().all(|(_, it)| matches!(it, ColumnChange::Add(1..))))
+}
+
+fn is_delayed(operation: &OperationV2<'_>) -> bool {
+    matches!(
+        operation,
+        OperationV2::V1(Operation::Statement { delay_ms: 1.., .. })
+            | OperationV2::StatementWithValue { delay_ms: 1.., .. }
+    )
+}
+
+fn direct_write<S: TransactionalSink>(sink: Arc<S>) -> Box<DirectWrite> {
+    Box::new(move |row, changes| {
+        let sink = Arc::clone(&sink);
+        async move { sink.write_row(row, changes).await }.boxed()
+    })
 }
 
 async fn write_directly(
@@ -556,7 +595,7 @@ impl WritesBuilder {
     }
 
     /// Sets the duration after which a request fails. Default: 10 s; maximum: 30 s. A call can wait for the previous
-    /// request, so it takes up to twice as long.
+    /// request, so it takes up to twice as long. [During an outage](Cluster::is_in_outage), calls fail at once.
     pub fn timeout(self, timeout: Duration) -> Self {
         Self { timeout: timeout.min(TIMEOUT_MAX), ..self }
     }
@@ -569,24 +608,30 @@ impl WritesBuilder {
     /// At the memory limit, a write goes directly to the database. If its row has pending operations, or it has a delay,
     /// it waits as in [`Self::wait_when_full`], so that the order is kept.
     pub fn write_directly_when_full<S: TransactionalSink>(self, sink: Arc<S>) -> Self {
-        let write = move |row, changes| {
-            let sink = Arc::clone(&sink);
-            async move { sink.write_row(row, changes).await }.boxed()
-        };
-        Self { when_full: WhenFull::WriteDirectly(Box::new(write)), ..self }
+        Self { when_full: WhenFull::WriteDirectly(direct_write(sink)), ..self }
+    }
+
+    /// If the cluster is unavailable, and has certainly not accepted a write, it goes directly to the database. One with a delay
+    /// still fails with [`WriteError::NotDone`].
+    ///
+    /// **Such a write overtakes the pending operations of its row**, which are unknown meanwhile. An earlier `put` then
+    /// overwrites it, and an operation on a column has no effect if its row is only pending. Additions to the counters of
+    /// existing rows stay exact.
+    pub fn write_directly_in_outage<S: TransactionalSink>(self, sink: Arc<S>) -> Self {
+        Self { in_outage: Some(direct_write(sink)), ..self }
     }
 
     /// Creates the handle.
     #[must_use]
     pub fn build(self) -> Writes {
-        let Self { queue, transport, timeout, when_full } = self;
+        let Self { queue, transport, timeout, when_full, in_outage } = self;
         let producer = |bucket: BucketNumber| {
             let bucket = format!("{queue}:{}", bucket.number());
             Arc::new(Producer::new(bucket, Arc::clone(&transport), timeout))
         };
         let producers = BucketNumber::all().map(producer).collect();
         let workers = RunningWorkers::default();
-        let shared = Shared { queue, transport, producers, timeout, when_full, workers };
+        let shared = Shared { queue, transport, producers, timeout, when_full, in_outage, workers };
         Writes { shared: Arc::new(shared) }
     }
 }

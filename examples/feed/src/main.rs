@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_client::ids::{IdGenerator, IdsConfig};
-use scatterhoard_client::{Cache, HoardLevel};
+use scatterhoard_client::{Cache, Config, HoardLevel};
 use scatterhoard_writes::{SqlSink, Worker, Writes};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -29,7 +29,10 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         return Err("usage: feed LISTEN DATABASE NODE…".into());
     };
     let listener = TcpListener::bind(listen).await?;
-    let level = HoardLevel::connect(args.collect::<Vec<_>>()).await?;
+    let mut config = Config::new(args);
+    // Without the cluster, posts can still be read. Writes fail with 503.
+    config.start_without_cluster = true;
+    let level = HoardLevel::connect(config).await?;
     let pool = database::connect(&database).await?;
     let sink = SqlSink::connect(&database).await?;
     sink.migrate(database::MIGRATIONS).await?;
@@ -65,5 +68,6 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let routes = service::routes(Arc::clone(&feed));
     axum::serve(listener, routes).with_graceful_shutdown(terminated).await?;
     feed.worker.shutdown(Instant::now() + Duration::from_secs(8)).await;
+    feed.ids.close().await;
     Ok(())
 }

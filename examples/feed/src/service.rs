@@ -47,7 +47,7 @@ async fn read_latest(State(feed): State<Arc<Feed>>) -> Result<Response, Failure>
     let pool = feed.pool.clone();
     let load = async move || database::latest(&pool).await.map(Some);
     let latest = feed.latest.get_or_load(LATEST, load).await?;
-    Ok(Json(latest.as_deref()).into_response())
+    Ok(Json(latest).into_response())
 }
 
 /// A new post must be visible at once, so it is written directly: first to the database, then the caches are updated.
@@ -65,7 +65,7 @@ async fn publish(
 /// Includes the likes that are not in the database yet.
 async fn read(State(feed): State<Arc<Feed>>, Path(id): Path<Id>) -> Result<Response, Failure> {
     let post = feed.posts.load(&id).await?.ok_or(Failure::NotFound)?;
-    Ok(Json(&*post).into_response())
+    Ok(Json(post).into_response())
 }
 
 /// All likes of a post within a second become one addition.

@@ -29,3 +29,19 @@ fn likes_and_comments_are_written_once_and_the_page_is_served() {
     assert!(read("/").contains("<title>Feed</title>"));
     assert!(read("/posts").contains("Post 7"));
 }
+
+#[test]
+fn without_the_cluster_it_starts_and_reads_the_database() {
+    let mut cluster = Cluster::new(1);
+    cluster.kill(0);
+    let database = format!("sqlite://{}/feed.sqlite?mode=rwc", cluster.dir().display());
+    let mut command = Command::new(env!("CARGO_BIN_EXE_feed"));
+    command.args(["127.0.0.1:0", &database]).args(cluster.addresses());
+    let server = cluster.start_program("feed", &mut command);
+    let url = server.receive_line();
+
+    let post = ureq::get(format!("{url}/posts/1")).call();
+    assert!(matches!(post, Err(ureq::Error::StatusCode(404))), "{post:?}");
+    let like = ureq::post(format!("{url}/posts/1/likes")).send_empty();
+    assert!(matches!(like, Err(ureq::Error::StatusCode(503))), "{like:?}");
+}

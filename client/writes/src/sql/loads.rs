@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use scatterhoard_pending::{BatchNumber, Identifier, Json, Row, RowContent, Value};
 use tracing::warn;
 
@@ -16,6 +17,9 @@ use super::values::document;
 use crate::writes::Loaded;
 use crate::{Reason, Writes};
 
+/// The content of a row, and the number of the last batch of its bucket, at one moment.
+pub(super) type Snapshot = (Option<RowContent>, BatchNumber);
+
 impl<D: Dialect> Database<D> {
     /// Returns all columns of a row, and the number of the last batch of a bucket, from one snapshot.
     pub(super) async fn load(
@@ -23,30 +27,53 @@ impl<D: Dialect> Database<D> {
         row: &Row<'_>,
         bucket: &str,
         form: Form,
-    ) -> Result<(Option<RowContent>, BatchNumber), Reason> {
+    ) -> Result<Snapshot, Reason> {
+        Ok(self.load_many(&[(row, bucket)], form).await?.remove(0))
+    }
+
+    /// As [`Self::load`] for rows of one table, each with the name of its bucket. There must be at least one.
+    pub(super) async fn load_many(
+        &self,
+        rows: &[(&Row<'_>, &str)],
+        form: Form,
+    ) -> Result<Vec<Snapshot>, Reason> {
         let mut guard = self.acquire().await?;
         let result = async {
             let mut session = self.begin_read(&mut guard.connection).await?;
-            let (mut record, number) = session.load(row, bucket).await?;
-            let table = session.table(row.table()).await?;
-            if let (Some(record), Form::Stored) = (&mut record, form) {
-                session.find_json_nulls(&table, row, record).await?;
+            let records = session.load_many(rows).await?;
+            let table = session.table(rows[0].0.table()).await?;
+            let mut snapshots = Vec::with_capacity(rows.len());
+            for (position, (mut record, number)) in records.into_iter().enumerate() {
+                if let (Some(record), Form::Stored) = (&mut record, form) {
+                    session.find_json_nulls(&table, rows[position].0, record).await?;
+                }
+                snapshots.push((record.map(|record| form.content(record, &table)), number));
             }
-            Ok((record.map(|record| form.content(record, &table)), number))
+            Ok(snapshots)
         };
         let result = result.await;
         guard.finish(result).map_err(Failure::into_reason)
     }
 
-    /// Returns a row as it will be after its pending operations.
+    /// Returns a row as it will be after its pending operations. `first` replaces the first read of the database.
     pub(super) async fn load_with_pending(
         &self,
         writes: &Writes,
         row: &Row<'_>,
+        first: Option<Snapshot>,
         form: Form,
         read_only: &[String],
     ) -> Result<Loaded, Reason> {
-        let load = |bucket: String| Box::pin(async move { self.load(row, &bucket, form).await });
+        let first = Mutex::new(first);
+        let load = |bucket: String| {
+            let first = first.lock().take();
+            Box::pin(async move {
+                match first {
+                    Some(snapshot) => Ok(snapshot),
+                    None => self.load(row, &bucket, form).await,
+                }
+            })
+        };
         let defaults = async {
             let mut defaults = Box::pin(self.defaults(row.table(), form)).await?;
             defaults.extend(row.key().map(|(name, value)| (name.to_string(), value)));

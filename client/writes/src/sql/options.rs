@@ -2,16 +2,22 @@
 
 /// Settings for [`SqlSink::with_options`](crate::SqlSink::with_options). All are off by default.
 ///
-/// Give all workers of a queue, and the sinks that read its tables, the same ones.
-#[derive(Clone, Debug, Default)]
+/// Give all workers of a queue, and the sinks that read its tables, the same ones. They can be deserialized, with the names of
+/// the methods.
+#[derive(Clone, Debug, Default, serde::Deserialize)]
+#[serde(default, deny_unknown_fields)]
 #[must_use]
 pub struct SqlOptions {
     pub(super) schema: Option<String>,
     /// From the URL: searched after the other schemas.
+    #[serde(skip)]
     pub(super) last_schema: Option<String>,
     pub(super) time_zone: Option<String>,
+    #[serde(rename = "sqlite_times")]
     pub(super) has_sqlite_times: bool,
+    #[serde(rename = "strict_keys")]
     pub(super) has_strict_keys: bool,
+    #[serde(rename = "row_security_off")]
     pub(super) is_row_security_off: bool,
 }
 

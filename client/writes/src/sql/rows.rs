@@ -219,37 +219,70 @@ impl<D: Dialect> Session<'_, D> {
         row: &Row<'_>,
         bucket: &str,
     ) -> Result<(Option<Record>, BatchNumber), StatementError> {
-        let table = self.table(row.table()).await?;
-        let exists = D::quoted("row exists");
-        let sql = format!("SELECT 1 AS {exists}, target.* FROM {} AS target", table.name);
-        let mut select = with_key::<D>(Template::new(sql, []), &table, row)?;
+        Ok(self.load_many(&[(row, bucket)]).await?.remove(0))
+    }
+
+    /// As [`Self::load`] for rows of one table, with one statement. There must be at least one.
+    ///
+    /// Each record has a receipt for each row, then a flag for each row whose key it matches, then its columns. So the database
+    /// compares the keys, with its own conversions and collations.
+    pub(super) async fn load_many(
+        &mut self,
+        rows: &[(&Row<'_>, &str)],
+    ) -> Result<Vec<(Option<Record>, BatchNumber)>, StatementError> {
+        let table = self.table(rows[0].0.table()).await?;
+        let select = select_with_receipts::<D>(&table, rows, &self.catalog.own_prefix)?;
+        let records = self.fetch_records(rendered::<D>(&select)?).await?;
+        let found = |position: usize| {
+            let Some((_, Value::Int(number))) = records.first().and_then(|it| it.get(position))
+            else {
+                let error = "the number of the last batch is no integer";
+                return Err(StatementError::Unavailable(error.to_owned()));
+            };
+            let mut matching =
+                records.iter().filter(|it| it[rows.len() + position].1 != Value::Null);
+            let record =
+                matching.next().map(|it| loaded::<D>(it[2 * rows.len()..].to_vec(), &table));
+            match matching.next() {
+                None => Ok((record, BatchNumber(number.cast_unsigned()))),
+                Some(_) => Err(ambiguous_key()),
+            }
+        };
+        (0..rows.len()).map(found).collect()
+    }
+}
+
+/// The statement of [`Session::load_many`]. It returns a record also if no row exists.
+fn select_with_receipts<D: Dialect>(
+    table: &Table,
+    rows: &[(&Row<'_>, &str)],
+    own_prefix: &str,
+) -> Result<Template, StatementError> {
+    let mut select = Template::default();
+    let (mut receipts, mut flags, mut conditions) = (String::new(), String::new(), Vec::new());
+    for (position, &(row, bucket)) in rows.iter().enumerate() {
+        let condition = bind_key::<D>(&mut select, table, row)?;
+        let flag = D::quoted(&format!("is row {position}"));
+        flags += &format!("CASE WHEN {condition} THEN 1 END AS {flag}, ");
+        conditions.push(format!("({condition})"));
         let mut receipt = "NULL".to_owned();
         if !bucket.is_empty() {
-            let prefix = &self.catalog.own_prefix;
             let name = select.push(bucket.into());
-            receipt =
-                format!("SELECT number FROM {prefix}scatterhoard_batches WHERE bucket = {name}");
+            receipt = format!(
+                "SELECT number FROM {own_prefix}scatterhoard_batches WHERE bucket = {name}"
+            );
         }
-        select.sql = format!(
-            "SELECT COALESCE(({receipt}), 0), \
-             found.* FROM (SELECT 1) AS one LEFT JOIN ({}) AS found ON TRUE LIMIT 2",
-            select.sql
-        );
-        let mut records = self.fetch_records(rendered::<D>(&select)?).await?;
-        match &mut records[..] {
-            [record] => match record[..] {
-                [(_, Value::Int(number)), (_, ref exists), ..] => {
-                    let number = BatchNumber(number.cast_unsigned());
-                    let found = (*exists != Value::Null).then(|| record.split_off(2));
-                    Ok((found.map(|record| loaded::<D>(record, &table)), number))
-                }
-                _ => Err(StatementError::Unavailable(
-                    "the number of the last batch is no integer".to_owned(),
-                )),
-            },
-            _ => Err(ambiguous_key()),
-        }
+        receipts += &format!("COALESCE(({receipt}), 0), ");
     }
+    // With one record more than keys, one of them is ambiguous.
+    select.sql = format!(
+        "SELECT {receipts}found.* FROM (SELECT 1) AS one LEFT JOIN \
+         (SELECT {flags}target.* FROM {} AS target WHERE {}) AS found ON TRUE LIMIT {}",
+        table.name,
+        conditions.join(" OR "),
+        rows.len() + 1
+    );
+    Ok(select)
 }
 
 /// See [`Dialect::loaded`].

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_client::cache::{DataSource, Key, SourceEntry};
@@ -11,7 +10,6 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::catalog::{Catalog, Table};
-use super::database::Failure;
 use super::fields::Fields;
 use super::loads::Form;
 use super::restored::restore;
@@ -20,12 +18,10 @@ use crate::writes::Loaded;
 use crate::{Reason, SqlSink, TransactionalSink as _, WriteError, Writes};
 
 mod exact;
+mod load;
 mod store;
 
 use store::LastReads;
-
-/// Time for which a row is cached while the database can still reject it.
-const PROVISIONAL_TTL: Duration = Duration::from_secs(1);
 
 /// A table as the source of a [`Cache`](scatterhoard_client::cache::Cache). Each value is a row: its fields are columns.
 ///
@@ -83,6 +79,7 @@ pub struct SqlSource<K> {
     row: Arc<RowOf<K>>,
     read_only: Arc<[String]>,
     queue: Queue,
+    loads_directly_in_outage: bool,
     omissions: Omissions,
     last_reads: Arc<Mutex<LastReads>>,
 }
@@ -127,6 +124,7 @@ impl<K> SqlSource<K> {
             row: Arc::new(row),
             read_only: Arc::default(),
             queue: Queue::Unused,
+            loads_directly_in_outage: false,
             omissions: Omissions::Warn,
             last_reads: Arc::default(),
         }
@@ -171,6 +169,13 @@ impl<K> SqlSource<K> {
         Self { queue: Queue::ReadAndWrite(writes.clone()), ..self }
     }
 
+    /// If the cluster is unavailable, a load returns the row of the database, which is not cached. **It lacks the pending
+    /// operations**, although they were acknowledged. Default: the load fails.
+    #[must_use]
+    pub fn load_directly_in_outage(self) -> Self {
+        Self { loads_directly_in_outage: true, ..self }
+    }
+
     fn catalog(&self) -> &Catalog {
         with_database!(self.sink, database => &database.catalog)
     }
@@ -181,7 +186,7 @@ impl<K> SqlSource<K> {
                 Ok(Loaded { content: database.load(row, "", form).await?.0, is_provisional: false })
             }
             Queue::Read(writes) | Queue::ReadAndWrite(writes) => {
-                database.load_with_pending(writes, row, form, &self.read_only).await
+                database.load_with_pending(writes, row, None, form, &self.read_only).await
             }
         })
     }
@@ -224,16 +229,16 @@ impl<K: Key, V: Serialize + DeserializeOwned + Send + Sync> DataSource<K, V> for
     }
 
     async fn load_entry(&self, key: &K) -> Result<SourceEntry<V>, SqlSourceError> {
-        let load = async {
-            let row = (self.row)(key)?;
-            let Loaded { content, is_provisional } = self.load_row(&row, Form::Fields).await?;
-            let table = with_database!(self.sink, database => database.table(row.table()).await);
-            let table = table.map_err(Failure::into_reason)?;
-            let entry =
-                SourceEntry::new(content.map(|it| self.value(&row, it, &table)).transpose()?);
-            Ok(if is_provisional { entry.provisional(PROVISIONAL_TTL) } else { entry })
-        };
+        let load = async { self.entries(&[(self.row)(key)?]).await?.remove(0) };
         load.await.map_err(SqlSourceError::Load)
+    }
+
+    async fn load_entries(
+        &self,
+        keys: &[K],
+    ) -> Result<Vec<Result<SourceEntry<V>, SqlSourceError>>, SqlSourceError> {
+        let entries = self.entries_of_keys(keys).await.map_err(SqlSourceError::Load)?;
+        Ok(entries.into_iter().map(|entry| entry.map_err(SqlSourceError::Load)).collect())
     }
 
     async fn store(&self, key: &K, value: &V) -> Result<(), SqlSourceError> {
@@ -265,6 +270,7 @@ impl<K> Clone for SqlSource<K> {
             row: Arc::clone(&self.row),
             read_only: Arc::clone(&self.read_only),
             queue: self.queue.clone(),
+            loads_directly_in_outage: self.loads_directly_in_outage,
             omissions: self.omissions,
             last_reads: Arc::clone(&self.last_reads),
         }

@@ -139,3 +139,18 @@ impl<K> Field<K> {
         Ok((row, operation))
     }
 }
+
+/// Creates the columns for `put`, `update` or [`Row::new`] from values of different types.
+///
+/// ```
+/// use scatterhoard_writes::{Value, columns};
+///
+/// let post = columns![("title", "Tea"), ("likes", 3), ("is_public", true)];
+/// assert_eq!(post[1], ("likes", Value::Int(3)));
+/// ```
+#[macro_export]
+macro_rules! columns {
+    ($(($name:expr, $value:expr $(,)?)),+ $(,)?) => {
+        [$(($name, $crate::Value::from($value))),+]
+    };
+}

@@ -31,6 +31,8 @@ pub(super) enum Written {
     Accepted,
     /// The bucket is full. The operation had no effect, and is returned.
     Full(RowOperation),
+    /// The cluster is unavailable, for this reason. The operation had no effect, and is returned.
+    Unavailable(RowOperation, String),
 }
 
 /// The writes of this process to one bucket.
@@ -80,6 +82,14 @@ struct Waiting {
 }
 
 type ReplySender = oneshot::Sender<Result<Written, WriteError>>;
+
+/// The failure of a request, after all its attempts.
+enum SendError {
+    Full,
+    /// Not applied, because the cluster is unavailable.
+    Unavailable(String),
+    Other(WriteError),
+}
 
 /// The id of this producer in the bucket, and the number of its last request.
 #[derive(Clone, Copy)]
@@ -147,15 +157,20 @@ impl Producer {
                         let _ = reply.send(written(operation, outcome));
                     }
                 }
-                Err(WriteError::Full) => {
+                Err(SendError::Unavailable(reason)) => {
+                    for (operation, reply) in operations.into_iter().zip(replies) {
+                        let _ = reply.send(Ok(Written::Unavailable(operation, reason.clone())));
+                    }
+                }
+                Err(SendError::Full) => {
                     for (operation, reply) in operations.into_iter().zip(replies) {
                         let _ = reply.send(Ok(Written::Full(operation)));
                     }
                 }
-                Err(error @ WriteError::NeedsUpgrade(_)) => {
+                Err(SendError::Other(error @ WriteError::NeedsUpgrade(_))) => {
                     self.refuse_newest(operations, replies, &error);
                 }
-                Err(error) => {
+                Err(SendError::Other(error)) => {
                     for reply in replies {
                         let _ = reply.send(Err(error.clone()));
                     }
@@ -188,7 +203,7 @@ impl Producer {
         &self,
         registration: &mut Option<Registration>,
         mut operations: Vec<RowOperation>,
-    ) -> (Vec<RowOperation>, Result<Outcomes, WriteError>) {
+    ) -> (Vec<RowOperation>, Result<Outcomes, SendError>) {
         let deadline = Instant::now() + self.timeout;
         // An earlier attempt may have been applied.
         let mut is_in_doubt = false;
@@ -198,13 +213,14 @@ impl Producer {
                 Err(failure) => failure,
             };
             let can_repeat = match &failure {
-                Failure::NotDone(_) => true,
+                // An unknown outcome is worth the wait.
+                Failure::NotDone(_) => is_in_doubt || !self.transport.is_in_outage(),
                 Failure::InDoubt(_) => {
                     is_in_doubt = true;
                     true
                 }
-                Failure::Full if !is_in_doubt => return (operations, Err(WriteError::Full)),
-                Failure::Full | Failure::Refused(_) => false,
+                Failure::Full if !is_in_doubt => return (operations, Err(SendError::Full)),
+                Failure::Full | Failure::Refused(_) | Failure::TooFewNodes(_) => false,
                 Failure::NotUnderstood(_)
                     if !operations.iter().any(|it| it.1.needs_version_2()) =>
                 {
@@ -213,7 +229,8 @@ impl Producer {
                 // The node may be late, while another one has applied the request.
                 Failure::NotUnderstood(_) if is_in_doubt => true,
                 Failure::NotUnderstood(message) => {
-                    return (operations, Err(WriteError::NeedsUpgrade(message.clone())));
+                    let error = WriteError::NeedsUpgrade(message.clone());
+                    return (operations, Err(SendError::Other(error)));
                 }
                 Failure::Unregistered(_) => {
                     *registration = None;
@@ -225,12 +242,18 @@ impl Producer {
                 sleep(PAUSE).await;
                 continue;
             }
-            if !is_in_doubt {
-                return (operations, Err(WriteError::NotDone(failure.to_string())));
-            }
-            // The next request needs a number that the bucket has certainly not seen.
-            *registration = None;
-            return (operations, Err(WriteError::InDoubt(failure.to_string())));
+            let error = match failure {
+                _ if is_in_doubt => {
+                    // The next request needs a number that the bucket has certainly not seen.
+                    *registration = None;
+                    SendError::Other(WriteError::InDoubt(failure.to_string()))
+                }
+                Failure::NotDone(reason) | Failure::TooFewNodes(reason) => {
+                    SendError::Unavailable(reason)
+                }
+                _ => SendError::Other(WriteError::NotDone(failure.to_string())),
+            };
+            return (operations, Err(error));
         }
     }
 
@@ -305,6 +328,9 @@ enum Failure {
     /// Not applied. Another attempt fails, too.
     #[error("{0}")]
     Refused(String),
+    /// Not applied: the partition accepts no writes until a node returns.
+    #[error("{0}")]
+    TooFewNodes(String),
     /// Not applied: see [`needs_upgrade`].
     #[error("{0}")]
     NotUnderstood(String),
@@ -320,7 +346,9 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let message = error.to_string();
         match error {
-            Error::NotDone(_) => Self::NotDone(message),
+            Error::NotDone(reason) => Self::NotDone(reason),
+            Error::InDoubt(reason) => Self::InDoubt(reason),
+            _ if error.is_unavailable() => Self::TooFewNodes(message),
             _ if needs_upgrade(&error) => Self::NotUnderstood(message),
             Error::Refused { .. } | Error::WrongServer(_) => Self::Refused(message),
             // `BadReply` and errors of later versions.

@@ -60,7 +60,8 @@ impl Statement {
         }
     }
 
-    /// Adds the value of the next placeholder.
+    /// Adds the value of the next placeholder. A list, such as `Vec<i64>`, is an array of JSON. PostgreSQL gets an array of its own
+    /// where the statement needs one, as in `id = ANY(?)`.
     #[must_use]
     pub fn bind(mut self, value: impl Into<Value>) -> Self {
         self.parameters.push(value.into());

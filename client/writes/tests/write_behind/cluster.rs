@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
@@ -20,6 +21,7 @@ pub(crate) struct Cluster {
     buckets: Arc<Mutex<Buckets>>,
     fault: Arc<Mutex<Fault>>,
     pub(crate) may_query: bool,
+    is_in_outage: Arc<AtomicBool>,
 }
 
 struct Buckets {
@@ -61,16 +63,26 @@ impl Cluster {
             writes_count: 0,
             version_5_error: None,
         };
-        Self { buckets: Arc::new(Mutex::new(buckets)), fault: no_fault(), may_query: true }
+        Self {
+            buckets: Arc::new(Mutex::new(buckets)),
+            fault: no_fault(),
+            may_query: true,
+            is_in_outage: Arc::default(),
+        }
     }
 
     /// The same cluster for another process, without faults.
     pub(crate) fn for_process(&self) -> Self {
-        Self { buckets: Arc::clone(&self.buckets), fault: no_fault(), may_query: true }
+        Self { buckets: Arc::clone(&self.buckets), ..Self::new() }
     }
 
     pub(crate) fn set_fault(&self, fault: impl FnMut(&RequestV2<'_>) -> Delivery + Send + 'static) {
         *self.fault.lock() = Box::new(fault);
+    }
+
+    /// No request or query is sent, and the client knows that retries are in vain.
+    pub(crate) fn set_outage(&self, is_in_outage: bool) {
+        self.is_in_outage.store(is_in_outage, Ordering::Relaxed);
     }
 
     pub(crate) fn set_bytes_max(&self, bytes_max: usize) {
@@ -168,7 +180,8 @@ impl Transport for Cluster {
             return ready(Err(error)).boxed();
         }
         let request = RequestV2::decode(request).expect("encoded by the library");
-        let delivery = (self.fault.lock())(&request);
+        let delivery =
+            if self.is_in_outage() { Delivery::NotSent } else { (self.fault.lock())(&request) };
         let lost = || Err(Error::InDoubt("connection lost".to_owned()));
         let reply = match delivery {
             Delivery::NotSent => Err(Error::NotDone("not connected".to_owned())),
@@ -193,6 +206,9 @@ impl Transport for Cluster {
         bucket: &'a str,
         query: &'a [u8],
     ) -> BoxFuture<'a, Result<Bytes, Error>> {
+        if self.is_in_outage() {
+            return ready(Err(Error::NotDone("not connected".to_owned()))).boxed();
+        }
         if !self.may_query {
             let error = Error::Refused { code: "NOPERM".to_owned(), text: String::new() };
             return ready(Err(error)).boxed();
@@ -206,6 +222,10 @@ impl Transport for Cluster {
 
     fn time_ms<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Option<u64>> {
         ready(Some(self.buckets.lock().now_ms())).boxed()
+    }
+
+    fn is_in_outage(&self) -> bool {
+        self.is_in_outage.load(Ordering::Relaxed)
     }
 }
 

@@ -160,21 +160,27 @@ pub(super) async fn with_parameter_types(
     values: &[Value],
 ) -> Result<Option<String>, StatementError> {
     let is_text = |value: &Value| matches!(value, Value::Text(_) | Value::Json(_));
-    let rendered = |placeholder: &dyn Fn(usize) -> String| {
+    let rendered = |placeholder: &dyn Fn(usize, &Value) -> String| {
         let rendered = render(sql, values, |number, value| match is_text(value) {
-            true => Some(placeholder(number)),
+            true => Some(placeholder(number, value)),
             false => Postgres::placeholder(number, value),
         });
         rendered.map(|rendered| rendered.sql).map_err(StatementError::Rejected)
     };
     let typed = render(sql, values, Postgres::placeholder).map_err(StatementError::Rejected)?.sql;
-    let untyped = rendered(&|number| format!("${number}"))?;
+    let untyped = rendered(&|number, _| format!("${number}"))?;
     if typed == untyped || parameter_types(connection, &typed).await?.is_some() {
         return Ok(None);
     }
     let Some(types) = parameter_types(connection, &untyped).await? else { return Ok(None) };
     let cast = |number: usize| types.get(number - 1).map_or("text", String::as_str);
-    rendered(&|number| format!("${number}::text::{}", cast(number))).map(Some)
+    let placeholder = |number: usize, value: &Value| match (value, cast(number)) {
+        (Value::Json(_), array) if array.ends_with("[]") => {
+            format!("ARRAY(SELECT json_array_elements_text(${number}::text::json))::{array}")
+        }
+        (_, cast) => format!("${number}::text::{cast}"),
+    };
+    rendered(&placeholder).map(Some)
 }
 
 /// Returns the types of the parameters, without executing the statement; `None` if it cannot be prepared.
