@@ -126,7 +126,8 @@ spec:
             - {name: HOARD_MIN_REPLICAS, value: "2"}
             # The container's memory is 1.8 times this, and 256 MiB.
             - {name: HOARD_MAXMEMORY, value: 1024mb}
-            - {name: HOARD_MAXMEMORY_POLICY, value: allkeys-lru}
+            # A full node rejects writes. For a cache, use allkeys-lru. In an update, keep the value that your cluster has.
+            - {name: HOARD_MAXMEMORY_POLICY, value: noeviction}
             # For users, from the Secret hoard-users:
             #- {name: HOARD_ACL_FILE, value: /etc/hoard-users/users.acl}
             # For TLS, from the Secret hoard-tls (certificate.yaml):

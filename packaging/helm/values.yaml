@@ -51,8 +51,9 @@ resources:
     # Also the default of the request. maxmemory is this, less 256Mi, divided by 1.8.
     memory: 2100Mi
 
-# `noeviction` if keys must not be evicted. `allkeys-adaptive` has more hits, and needs release 0.1.2 or later.
-maxmemoryPolicy: allkeys-lru
+# Default: noeviction, so a full node rejects writes. For a cache, set allkeys-lru, or allkeys-adaptive for more hits.
+# Required with `helm template`, and for the upgrade of a cluster that evicts.
+maxmemoryPolicy: null
 
 # "no", zstd or dictionary: the compression of strings in memory, from release 0.1.3. `hoard compression --estimate`
 # tells what it would save. To end it with `helm template`, also set HOARD_COMPRESSION to "no" in extraEnv.

@@ -51,8 +51,10 @@ VALUES = RELEASED_VALUES | {
 
 
 def helm(*arguments: str, chart: Path = CHART) -> subprocess.CompletedProcess[str]:
-    command = ["helm", *arguments[:1], "--set=image.repository=hoard", *arguments[1:], chart]
-    return subprocess.run(command, capture_output=True, text=True, check=False)
+    """The required values come from standard input, so that those in the arguments override them."""
+    command = ["helm", *arguments[:1], "--values=-", *arguments[1:], chart]
+    required = "{image: {repository: hoard}, maxmemoryPolicy: noeviction}"
+    return subprocess.run(command, input=required, capture_output=True, text=True, check=False)
 
 
 def parse(text: str) -> dict[str, Object]:
@@ -364,6 +366,7 @@ class ChartTest(unittest.TestCase):
         shared = {"imageRegistry": "mirror.test", "imagePullSecrets": ["a", {"name": "b"}], "storageClass": "fast"}
         for repository in ["shop/hoard", "registry.example.com:5000/shop/hoard"]:
             ours = {"image": {"repository": repository, "tag": "1"}, "useGlobal": True, "openShift": True}
+            ours["maxmemoryPolicy"] = "noeviction"
             (self.folder / "values.yaml").write_text(json.dumps({"global": shared, "scatterhoard": ours}))
             objects = render(chart=self.folder)
             self.assertEqual(find_all(objects, "image"), ["mirror.test/shop/hoard:1"])
@@ -415,6 +418,25 @@ class ChartTest(unittest.TestCase):
             result = render(chart=chart)["Check/check"]["result"]
             self.assertRegex("".join(result["refused"] + result["unconfirmed"]), expected)
 
+    def test_the_policy_of_a_running_cluster_changes_only_if_it_is_named(self) -> None:
+        chart = shutil.copytree(CHART, self.folder / "chart")
+        for old, new, refused, unconfirmed in [
+            ("allkeys-lru", None, "Set maxmemoryPolicy=allkeys-lru to keep that", "^$"),
+            ("volatile-ttl", None, "Set maxmemoryPolicy=volatile-ttl to keep that", "^$"),
+            ("noeviction", None, "^$", "^$"),
+            ("allkeys-lru", "allkeys-lru", "^$", "^$"),
+            ("allkeys-lru", "noeviction", "^$", "^$"),
+            ("noeviction", "allkeys-lru", "^$", "evicts keys that noeviction keeps"),
+        ]:
+            check = {"root": {"Values": {"maxmemoryPolicy": new}}, "oldEnv": {"HOARD_MAXMEMORY_POLICY": old}}
+            check |= {"refused": [], "unconfirmed": []}
+            text = "{{ $it := fromJson `" + json.dumps(check) + '` }}{{ include "hoard.checkPolicy" $it }}'
+            text += "kind: Check\nmetadata: {name: check}\nresult: {{ toJson $it }}"
+            (chart / "templates/check.yaml").write_text(text)
+            result = render(chart=chart)["Check/check"]["result"]
+            self.assertRegex("".join(result["refused"]), refused)
+            self.assertRegex("".join(result["unconfirmed"]), unconfirmed)
+
     def test_the_state_directory_of_the_image_outlives_a_container(self) -> None:
         directory = re.search(r"HOARD_STATE_DIR=(\S+)", (ROOT / "Dockerfile").read_text())[1]
         (pod,) = pod_templates(render("--set=persistence.enabled=false"))
@@ -434,6 +456,7 @@ class ChartTest(unittest.TestCase):
             "cluster.noevictionDatabases={16}": "noevictionDatabases",
             "cluster.dividePlainMulti=no": "dividePlainMulti",
             "maxmemoryPolicy=lru": "maxmemoryPolicy",
+            "maxmemoryPolicy=null": "maxmemoryPolicy is not set, and the chart cannot see",
             "resources.limits.memory=2gb": "memory",
             "compression=true": "compression",
             "resources.limits.memory=256Mi": "Set at least 320Mi",

@@ -223,7 +223,10 @@ class ChartTest(ClusterTest):
         self.start_writer()
         self.verify(f"install {RELEASED}")
 
+        without_reuse = attempt(f"helm upgrade cache {CHART} --set 'image.repository=hoard,{backups}'")
+        self.assertIn("Set maxmemoryPolicy=allkeys-lru to keep that", without_reuse.stderr)
         notes = self.upgrade("image.tag=")
+        self.assertIn("(allkeys-lru)", notes)
         self.assertIn("redis://cache-scatterhoard.default.svc:7379", notes)
         printed = shell(re.search(r"export REDISCLI_AUTH=.*", notes)[0] + '; echo -n "$REDISCLI_AUTH"')
         self.assertEqual(printed, self.writer.client.options["password"])
@@ -312,7 +315,7 @@ class ChartTest(ClusterTest):
     def test_changes_are_refused_with_steps_that_work(self) -> None:
         storage_class = {"metadata": {"name": "expandable"}, "provisioner": "test", "allowVolumeExpansion": True}
         api.request("POST", "/apis/storage.k8s.io/v1/storageclasses", storage_class)
-        self.install("strict", "maxmemoryPolicy=noeviction,persistence.storageClass=expandable")
+        self.install("strict", "persistence.storageClass=expandable")
         self.start_writer()
         self.verify("install")
         create_secret("other", {"peers": "b" * 32})
@@ -341,7 +344,7 @@ class ChartTest(ClusterTest):
         }.items():
             with self.subTest(values):
                 self.refused(values, message)
-        template = f"helm template strict {CHART} --set image.repository=hoard"
+        template = f"helm template strict {CHART} --set image.repository=hoard,maxmemoryPolicy=noeviction"
         self.assertRegex(attempt(f"{template} | kubectl replace --dry-run=server -f -").stderr, "-peers.*immutable")
         for name in [self.name, f"{self.name}-peers"]:
             shell(f"kubectl delete secret {name}")

@@ -13,7 +13,9 @@
 {{- $check := dict "root" . "name" $name "kubectl" (print "kubectl -n " .Release.Namespace) "refused" list "unconfirmed" list }}
 {{- $selector := include "hoard.nodeLabels" . | fromYaml }}
 {{- $set := dict }}
-{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- /* Even an empty list has a kind. Only without a connection is the result empty. */}}
+{{- $sets := lookup "apps/v1" "StatefulSet" .Release.Namespace "" }}
+{{- range $sets.items }}
   {{- if deepEqual .spec.selector.matchLabels $selector }}{{ $set = . }}{{ end }}
 {{- end }}
 {{- $pods := list }}
@@ -52,6 +54,8 @@
     {{- include "hoard.checkClusterName" $check }}
     {{- include "hoard.checkSecrets" $check }}
   {{- end }}
+{{- else if and (not .Values.maxmemoryPolicy) (or (not $sets) .Release.IsUpgrade) }}
+  {{- include "hoard.refuse" (list $check "maxmemoryPolicy is not set, and the chart cannot see the policy of a running cluster, as with `helm template`. Set maxmemoryPolicy=noeviction to keep all keys, or maxmemoryPolicy=allkeys-lru for a cache. That was the default up to release 0.1.5.") }}
 {{- end }}
 
 {{- $messages := $check.refused }}
@@ -166,10 +170,7 @@
   {{- include "hoard.askToConfirm" (list . (printf "maxmemory would fall from %s to %s. A node with more data evicts keys, or cannot load its replicas. First check the memory in use:\n\n  %s top --once" .oldEnv.HOARD_MAXMEMORY .newEnv.HOARD_MAXMEMORY $hoard)) }}
 {{- end }}
 {{- include "hoard.checkCompression" . }}
-{{- $evicts := dict "noeviction" 0 "volatile" 1 "allkeys" 2 }}
-{{- if gt (splitList "-" $values.maxmemoryPolicy | first | get $evicts) (splitList "-" .oldEnv.HOARD_MAXMEMORY_POLICY | first | get $evicts) }}
-  {{- include "hoard.askToConfirm" (list . (printf "With maxmemoryPolicy=%s, a full node evicts keys that %s keeps." $values.maxmemoryPolicy .oldEnv.HOARD_MAXMEMORY_POLICY)) }}
-{{- end }}
+{{- include "hoard.checkPolicy" . }}
 {{- if and (not .oldEnv.HOARD_TLS) (eq (toString .newEnv.HOARD_TLS) "required") }}
   {{- include "hoard.askToConfirm" (list . "Required TLS locks out the present clients. To avoid that, set tls.mode=optional until all of them use TLS.") }}
 {{- end }}
@@ -270,5 +271,18 @@ Pods are being added, removed or replaced. Repeat this command when `{{ .kubectl
 {{- $new := .newEnv.HOARD_COMPRESSION | default "no" | toString }}
 {{- if lt (get $strengths $new | int) (get $strengths $old | int) }}
   {{- include "hoard.askToConfirm" (list . (printf "compression would fall from %s to %s, so the same keys need more memory. A node with too little evicts keys, or cannot load its replicas. First compare the plain sizes with maxmemory:\n\n  %s exec %s-0 -- hoard compression" $old $new .kubectl .name)) }}
+{{- end }}
+{{- end }}
+
+{{- define "hoard.checkPolicy" -}}
+{{- $old := .oldEnv.HOARD_MAXMEMORY_POLICY }}
+{{- $new := .root.Values.maxmemoryPolicy }}
+{{- $evicts := dict "noeviction" 0 "volatile" 1 "allkeys" 2 }}
+{{- if not $new }}
+  {{- if ne $old "noeviction" }}
+    {{- include "hoard.refuse" (list . (printf "maxmemoryPolicy is not set, and the cluster has %s. Set maxmemoryPolicy=%s to keep that, or maxmemoryPolicy=noeviction so that a full node rejects writes instead." $old $old)) }}
+  {{- end }}
+{{- else if gt (splitList "-" $new | first | get $evicts) (splitList "-" $old | first | get $evicts) }}
+  {{- include "hoard.askToConfirm" (list . (printf "With maxmemoryPolicy=%s, a full node evicts keys that %s keeps." $new $old)) }}
 {{- end }}
 {{- end }}

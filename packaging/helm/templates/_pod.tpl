@@ -50,7 +50,7 @@
 - {name: HOARD_DIVIDE_PLAIN_MULTI, value: {{ eq (toString .Values.cluster.dividePlainMulti) "false" | ternary "no" "yes" | quote }}}
 {{- end }}
 - {name: HOARD_MAXMEMORY, value: "{{ include "hoard.maxmemory" . }}mb"}
-- {name: HOARD_MAXMEMORY_POLICY, value: {{ .Values.maxmemoryPolicy | quote }}}
+- {name: HOARD_MAXMEMORY_POLICY, value: {{ include "hoard.maxmemoryPolicy" . | quote }}}
 {{- if ne (.Values.compression | default "no") "no" }}
 - {name: HOARD_COMPRESSION, value: {{ .Values.compression | quote }}}
 {{- else if not (hasKey (include "hoard.extraEnv" . | fromJson) "HOARD_COMPRESSION") }}

@@ -16,3 +16,7 @@
 {{- define "hoard.maxmemory" -}}
 {{ div (mul (sub (include "hoard.mebibytes" .Values.resources.limits.memory) 256) 10) 18 }}
 {{- end }}
+
+{{- define "hoard.maxmemoryPolicy" -}}
+{{ .Values.maxmemoryPolicy | default "noeviction" }}
+{{- end }}
