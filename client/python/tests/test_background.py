@@ -255,6 +255,13 @@ def test_refreshes_have_their_own_copies_of_the_arguments_and_the_first_context(
     assert seen == {(it, it.lower(), age) for it in ("USD", "JPY") for age in ("old", "new")}
 
 
+def test_refreshes_follow_the_order_of_the_last_call(refreshed):
+    seen = []
+    first = refreshed(lambda columns: seen.append(name := next(iter(columns))) or name)
+    assert (first({"a": 1, "b": 1}), first({"b": 1, "a": 1})) == ("a", "b")
+    until(lambda: seen[-3:] == ["b"] * 3)
+
+
 def test_a_refresh_copies_only_the_objects_that_form_its_key(refreshed):
     source, query, seen = SimpleNamespace(rate="old", lock=threading.Lock()), SimpleNamespace(to="USD"), []
     rate = refreshed(lambda source, query: seen.append((query.to, source.rate)) or 1, key=lambda _, query: query.to)

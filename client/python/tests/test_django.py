@@ -128,9 +128,9 @@ def test_an_option_that_has_no_meaning_is_named(backend, options, message):
         backend(**options)
 
 
-def test_the_usual_options_of_django_redis_also_apply_to_a_raw_client(node, name):
+def test_the_usual_options_of_django_redis_also_apply_to_a_raw_client(relay, name):
     options = {"CLIENT_CLASS": "django_redis.client.DefaultClient", "SOCKET_TIMEOUT": 80, "SOCKET_CONNECT_TIMEOUT": 70}
-    cache, other = (ScatterhoardCache(node.url(1), {"OPTIONS": {"name": name, **options, **PATIENT}}) for _ in "ab")
+    cache, other = (ScatterhoardCache(relay.url, {"OPTIONS": {"name": name, **options, **PATIENT}}) for _ in "ab")
     client = cache.client.get_client(True)
     assert cache.set("key", 1) and client.exists(cache._name("key", None))
     assert client is other.client.get_client(write=False) is cache._client

@@ -141,13 +141,20 @@ def test_none_is_not_the_result_for_another_order_and_has_its_time_to_live(cache
         assert first(**other) == "row"
 
 
-def test_a_caller_does_not_get_the_running_load_of_another_order(cache):
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_caller_does_not_get_the_running_load_of_another_order(cache, fails):
+    @cache.cached
+    def first(columns):
+        name = may_end.wait(PATIENCE) and next(iter(columns))
+        return 1 / 0 if fails and name == "a" else name
+
     may_end = threading.Event()
-    first = cache.cached(name="f")(lambda columns: may_end.wait(PATIENCE) and next(iter(columns)))
-    calls = [in_thread(first, it) for it in (AB, BA)]
+    running = in_thread(first, AB)
+    until(lambda: cache.stats().loads)
+    waiting = in_thread(first, BA)
     until(lambda: waiters_count(cache))
     may_end.set()
-    assert [it.result(PATIENCE) for it in calls] == ["a", "b"]
+    assert waiting.result(PATIENCE) == "b" and (running.exception() if fails else running.result() == "a")
 
 
 def test_two_functions_never_share_a_key(cache):

@@ -274,12 +274,12 @@ class Decoration:
     def keep_refreshing(
         self, core: Core, name: bytes, codec: Codec, args: tuple[Any, ...], kwargs: dict[str, Any]
     ) -> None:
-        """Records a read. Starts the periodic refreshes of its key, unless they are running."""
-        if registration := core.refresher.registered.get(name):
+        """Records a read. Starts the periodic refreshes of its key, unless they are running for this order."""
+        if (registration := core.refresher.registered.get(name)) and registration.order == codec.order:
             registration.read_at = monotonic()
         elif self.refresh and len(name) <= KEY_BYTES_MAX and core.refresher.has_room():
             caller = Caller(core.runtime)
             caller.leave_trace()
             loader, lifetime = caller.adapt(self.loader(args, kwargs)), self.lifetime(args, kwargs)
             check = functools.partial(core.refresh_if_due, name, loader, codec, lifetime)
-            core.refresher.add(Registration(name, self.refresh, check, caller.context))
+            core.refresher.add(Registration(name, self.refresh, check, caller.context, codec.order))

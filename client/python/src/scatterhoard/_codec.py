@@ -12,7 +12,7 @@ import msgspec.inspect
 
 from ._interruption import raise_interruption
 from ._values import exact, models
-from ._values.format import LZ4, VALUE_BYTES_MAX, ZSTD, Compression, absence, order_frame, unwrap, wrap
+from ._values.format import LZ4, VALUE_BYTES_MAX, ZSTD, Compression, absence, order_frame, raw_start, unwrap, wrap
 
 CodecName: TypeAlias = Literal["msgpack", "json", "pickle"]
 
@@ -44,10 +44,6 @@ class Unreadable(Exception):
 class Codec:
     """Converts between values of one type and stored bytes."""
 
-    order = b""
-    """The frame that its entries have. See `ordered`."""
-    _absence: bytes | None = None
-
     def __init__(
         self,
         choice: CodecName | CustomCodec,
@@ -56,7 +52,9 @@ class Codec:
         *,
         compression: Compression = "zstd",
     ) -> None:
-        self.header = self._plain_header = header_of(choice)
+        self.header = header_of(choice)
+        self.order = b""
+        """The frame that its entries have. See `OrderedCodec`."""
         self.subject = subject
         """For warnings."""
         self._type = value_type
@@ -70,7 +68,7 @@ class Codec:
 
     def __setstate__(self, state: dict[str, Any]) -> None:
         vars(self).update(state)
-        self._plain_header = self.header
+        self.order = b""
         # At the first use, because the type may be a class that is still being unpickled.
         self._dump: Callable[[Any], bytes] = lambda value: self._compile()._dump(value)
         self._load: Callable[[bytes], Any] = lambda body: self._compile()._load(body)
@@ -89,17 +87,20 @@ class Codec:
         return self
 
     def encode_optional(self, value: Any) -> bytes | None:
-        return self._absence if value is None else self.encode(value)
+        return None if value is None else self.encode(value)
 
     def encode(self, value: Any) -> bytes:
         """Raises `Altered` for a value that readers would get changed, and another error for one that does not fit the
         codec or the type."""
+        return self._encode(value, b"")
+
+    def _encode(self, value: Any, order: bytes) -> bytes:
         body, patch = self._dump_checked(value) if self._needs_type else (self._dump(value), b"")
         if not isinstance(body, bytes):
             raise TypeError(f"a codec must return bytes, not {type(body).__qualname__}")
         if len(body) > VALUE_BYTES_MAX:
             raise ValueError(f"a value of {len(body)} bytes exceeds the maximum of {VALUE_BYTES_MAX}; cache its parts")
-        stored = wrap(self.header, body, patch, self._compression, self.order)
+        stored = wrap(self.header, body, patch, self._compression, order)
         if patch and len(stored) > VALUE_BYTES_MAX:
             raise exact.Altered(f"with its exact types it exceeds {VALUE_BYTES_MAX} bytes; cache its parts")
         return stored
@@ -107,17 +108,16 @@ class Codec:
     def decode(self, stored: bytes) -> Any:
         """Returns a new object. Raises `Unreadable`."""
         try:
-            if stored[0] == self._plain_header:
-                return self._load(stored[1:])
-            if stored == self._absence:
-                return None
-            body, patch = unwrap(self.header, stored, self.order)
-            decoded = self._load(body)
-            return exact.apply(msgspec.msgpack.decode(patch), decoded, self._body(body)) if patch else decoded
+            return self._load(stored[1:]) if stored[0] == self.header else self._decode_framed(stored, b"")
         # Unpickling and `__post_init__` can raise anything.
         except Exception as error:
             raise_interruption(error)
             raise Unreadable(str(error)) from error
+
+    def _decode_framed(self, stored: bytes, order: bytes) -> Any:
+        body, patch = unwrap(self.header, stored, order)
+        decoded = self._load(body)
+        return exact.apply(msgspec.msgpack.decode(patch), decoded, self._body(body)) if patch else decoded
 
     def _dump_checked(self, value: Any) -> tuple[bytes, bytes]:
         """Returns the body and the patch."""
@@ -148,14 +148,36 @@ class Codec:
         return f"make the value and its declared type, {declared}, agree"
 
 
+class OrderedCodec(Codec):
+    """For the results of calls whose dicts have this order. It reads no entry of another order."""
+
+    def __init__(self, codec: Codec, order: object) -> None:
+        self.header, self.subject, self.order = codec.header, codec.subject, order_frame(order)
+        self._codec = codec
+
+    def encode_optional(self, value: Any) -> bytes:
+        return absence(self.header, self.order) if value is None else self.encode(value)
+
+    def encode(self, value: Any) -> bytes:
+        return self._codec._encode(value, self.order)
+
+    def decode(self, stored: bytes) -> Any:
+        try:
+            if stored.endswith(self.order):
+                # A shortcut for near hits, which have the 17 bytes of `raw_start`, the body, and the 20 of the order.
+                if stored.startswith(raw_start(self.header, len(stored) - 37)):
+                    return self._codec._load(stored[17:-20])
+                if stored == absence(self.header, self.order):
+                    return None
+            return self._codec._decode_framed(stored, self.order)
+        except Exception as error:
+            raise_interruption(error)
+            raise Unreadable(str(error)) from error
+
+
 @lru_cache(ORDERS_COUNT_MAX)
 def ordered(codec: Codec, *order: object) -> Codec:
-    """Returns the codec for the results of calls whose dicts have this order. It reads no entry of another order."""
-    other = object.__new__(Codec)
-    vars(other).update(vars(codec))
-    other.order = order_frame(order)
-    other._plain_header, other._absence = -1, absence(codec.header, other.order)
-    return other._compile()
+    return OrderedCodec(codec, order)
 
 
 def header_of(choice: CodecName | CustomCodec) -> int:

@@ -17,7 +17,6 @@ from collections.abc import Callable, Iterable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from itertools import repeat
 from pathlib import PurePath
 from types import FunctionType, MemberDescriptorType, ModuleType, SimpleNamespace
 from typing import Any, Concatenate, ParamSpec, Protocol, Self, TypeAlias, TypeVar, overload
@@ -230,7 +229,9 @@ def describe(value: Any, order: Order | None = None) -> str:
     if kind is int:
         return f"{value}"
     if kind is str:
-        return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'  # type: ignore[no-any-return]
+        if "\\" in value or '"' in value:
+            value = value.replace("\\", "\\\\").replace('"', '\\"')
+        return f'"{value}"'
     if kind is dict:
         return _describe_dict(value, order)
     if isinstance(value, Enum):
@@ -276,8 +277,15 @@ def _describe_dict(value: dict[Any, Any], order: Order | None) -> str:
         parts.append(f"{describe(name)}={describe(part, order)}")
     in_order = sorted(parts)
     if order is not None:
-        order.append(None if in_order == parts else tuple(map(bisect_left, repeat(in_order), parts)))
+        order.append(None if in_order == parts else _ranks(parts, in_order))
     return f"dict({','.join(in_order)})"
+
+
+def _ranks(parts: list[str], in_order: list[str]) -> tuple[int, ...]:
+    ranks = []
+    for part in parts:
+        ranks.append(bisect_left(in_order, part))
+    return tuple(ranks)
 
 
 @functools.lru_cache(maxsize=1024)

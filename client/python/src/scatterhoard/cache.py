@@ -239,8 +239,8 @@ class Cache(BaseCache[V]):
 
         The arguments in a key may be plain data, sets, dates, decimals, paths, UUIDs, enums, dataclasses and pydantic
         models. Subclasses of dates and UUIDs count as the standard types. Others raise `TypeError`, including `cls`,
-        the `self` of an ordinary class, subclasses of dict, and dataclasses with an attribute that is neither a field
-        nor a cached property. Dicts that differ only in their order share a key, but never a result.
+        the `self` of an ordinary class, subclasses of dict, and dataclasses with an attribute that is neither a
+        field nor a cached property. Dicts that differ only in their order share a key, but never a result.
 
         With `refresh`, one process of the cluster reloads each result once per period, as long as it is read. All
         loads run in another thread or task, also the first. They have the context variables of their call, which for
@@ -250,8 +250,8 @@ class Cache(BaseCache[V]):
         For a method, `shop.price.invalidate("USD")` and `Shop.price.invalidate(shop, "USD")` are equal. Use the second
         form if another decorator wraps the method and the key depends on `self`: the first then raises `TypeError`.
 
-        Any other loader in the background gets the original arguments with `key`, or after a cancellation. Do not change
-        them after the call.
+        Any other loader in the background gets the original arguments with `key`, or after a cancellation. Do not
+        change them after the call.
         """
 
         def decorate(function: Callable[P, R]) -> CachedFunction[P, R, bool]:

@@ -24,7 +24,7 @@ from .._values.format import MARKER_START, is_marker
 from ..errors import Error, InDoubt, NotDone, PermissionDenied, Refused, Unavailable, WrongServer
 from .channel import IsNeeded, OnReply, Request, Unreachable
 from .link import Link
-from .outage import DELETE_MATCHING, Breaker, PendingInvalidations, Write
+from .outage import DELETE_MATCHING, Breaker, PendingInvalidations, Write, has_had_any
 
 log = logging.getLogger("scatterhoard")
 
@@ -344,7 +344,7 @@ class Cluster:
 
     def _read(self, commands: Sequence[Command], timeout: float, held: Grants | None) -> Awaitable[list[Reply]]:
         on_read = functools.partial(self._on_read, held)
-        if self._pending.has_had_any and self._pending.may_cover_any():
+        if has_had_any and self._pending.may_cover_any():
             return self._read_uncovered(commands, timeout, on_read)
         return self._call(commands, timeout, on_read=on_read)
 

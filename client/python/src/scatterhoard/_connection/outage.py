@@ -26,6 +26,8 @@ PATTERNS_COUNT_MAX = 16
 
 # The pending invalidations of all open caches of this process that have any.
 _published: set["weakref.ref[PendingInvalidations]"] = set()
+# Empty until an invalidation of any cache of this process fails. It saves each read a call.
+has_had_any: set[bool] = set()
 
 
 class Breaker:
@@ -144,9 +146,6 @@ class Coverage:
 class PendingInvalidations:
     """Commands that the cluster has not confirmed, the oldest first."""
 
-    has_had_any = False
-    """False until an invalidation of any cache of this process fails. It saves each read a call."""
-
     def __init__(self, count_max: int, databases: frozenset[tuple[str, int]] = frozenset()) -> None:
         self.numbers: dict[Command, int] = {}
         """The number of the last change that needs each command. An attempt with a lower one may precede it."""
@@ -171,7 +170,7 @@ class PendingInvalidations:
         dropped, number = 0, self.next_number() if number is None else number
         with self._lock:
             for command in commands:
-                PendingInvalidations.has_had_any = True
+                has_had_any.add(True)
                 if (earlier := self.numbers.pop(command, None)) is None:
                     if len(self.numbers) >= self._count_max + extra_room:
                         dropped += 1

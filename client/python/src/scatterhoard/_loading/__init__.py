@@ -35,7 +35,7 @@ from .._connection.cluster import (
     marker_of,
     token_of,
 )
-from .._connection.outage import DELETE_MATCHING
+from .._connection.outage import DELETE_MATCHING, has_had_any
 from .._glob import as_prefix, matches
 from .._interruption import interruption, is_cancellation, raise_interruption
 from .._near import Bypass, NearCache
@@ -140,7 +140,7 @@ class Core:
     def get_near(self, name: bytes, codec: Codec) -> Any:
         """Returns the value, None for a missing value, or `...` if the near cache cannot answer."""
         entry = self.near.get(name, monotonic())
-        if entry is None or (self.pending.has_had_any and self.pending.covers(name)):
+        if entry is None or (has_had_any and self.pending.covers(name)):
             return ...
         if (stored := entry.stored) is None and codec.order:
             return ...
@@ -362,7 +362,7 @@ class Core:
             for name, flight in joined.items():
                 if not await self._wait_for_flight(call, flight, wait):
                     continue
-                if flight.failure and requested.issuperset(flight.failure[1]):
+                if flight.failure and flight.order == call.codec.order and requested.issuperset(flight.failure[1]):
                     raise flight.failure[0]
                 if call.tick < flight.read_at:
                     self._accept(call, name, flight.stored, flight.hit)
@@ -507,7 +507,7 @@ class Core:
             count = self._settings.degraded_loads_max
             error = Overloaded(f"the cluster is unavailable, and none of the {count} running loaders finished in time")
             for name in names - leases.tokens.keys():
-                call.flights[name].failure = error, ()
+                call.flights[name].failure, call.flights[name].order = (error, ()), call.codec.order
             raise error
         restore = has_permit.set(True)
         try:
@@ -530,7 +530,7 @@ class Core:
                     flight.has_failed = True
             if isinstance(error, Exception) and interruption(error) is None:
                 for name in names:
-                    call.flights[name].failure = error, names
+                    call.flights[name].failure, call.flights[name].order = (error, names), call.codec.order
             raise
         finally:
             self.process.late.forget(leases)

@@ -45,6 +45,7 @@ class Flight:
         "is_uncached",
         "load",
         "needs_permit",
+        "order",
         "read_at",
         "signals",
         "stored",
@@ -58,6 +59,8 @@ class Flight:
         self.stored: bytes | None = None
         self.failure: tuple[Exception, Collection[bytes]] | None = None
         """An error, and the names that may have caused it."""
+        self.order = b""
+        """That of the call with the error. See `_functions`."""
         self.has_failed = False
         """Also true after an error that no other caller may get."""
         self.load: Load | None = None

@@ -51,6 +51,8 @@ class Registration:
     check: Callable[[], Awaitable[float]]
     """Reloads the key if it is due. Returns the time until the next check."""
     context: Context
+    order: bytes
+    """That of its dicts. See `_functions`."""
     read_at: float = field(default_factory=monotonic)
     due_at: float = 0.0
 
@@ -96,7 +98,7 @@ class Refresher:
         return True
 
     def add(self, registration: Registration) -> None:
-        self.registered.setdefault(registration.name, registration)
+        self.registered[registration.name] = registration
         self._plan(registration, min(registration.refresh.every / CHECKS_PER_PERIOD, FIRST_PAUSE_SECONDS_MAX))
         start_job(self._runtime, self._running, self._run, lambda: bool(self.registered))
 

@@ -4,9 +4,9 @@ A value may have a *patch* (see `_values.exact`), an *order* (see `_functions`) 
 They follow its zstd frame as skippable frames (RFC 8878), which other libraries and earlier releases ignore.
 """
 
+import functools
 import hashlib
 import os
-import struct
 import sys
 from collections.abc import Callable, Iterable
 from typing import Literal, TypeAlias
@@ -37,8 +37,6 @@ MARKER_START = bytes(4) + STAMP_START
 # The magic number and the length. A digest follows.
 ORDER_START = b"\x53\x2a\x4d\x18\x0c\x00\x00\x00"
 ABSENCE_START = bytes(4) + ORDER_START
-# The header, the length, and the headers of a `_raw_frame` with one block.
-RAW_HEADERS = struct.Struct("<BI5sIHB")
 
 
 def wrap(header: int, body: bytes, patch: bytes, compression: Compression = "zstd", order: bytes = b"") -> bytes:
@@ -54,8 +52,8 @@ def wrap(header: int, body: bytes, patch: bytes, compression: Compression = "zst
 
 def unwrap(header: int, stored: bytes, order: bytes = b"") -> tuple[bytes, bytes]:
     """Returns the body and the patch of a value whose header names a compression, and which has this order."""
-    first, length, start, size, low, high = RAW_HEADERS.unpack_from(stored if len(stored) > 16 else stored.ljust(17))
-    if first == header | ZSTD and start == RAW_FRAME_START and size == length and high << 16 | low == length << 3 | 1:
+    length = int.from_bytes(stored[1:5], "little")
+    if stored.startswith(raw_start(header, length)):
         # Creating a decompressor takes longer than a near hit.
         body, rest = stored[17 : 17 + length], stored[17 + length :]
     else:
@@ -68,6 +66,15 @@ def unwrap(header: int, stored: bytes, order: bytes = b"") -> tuple[bytes, bytes
     if not rest.startswith(order, end) if order else rest.startswith(ORDER_START, end):
         raise ValueError("it is the result for another order of a dict")
     return body, rest[8:end]
+
+
+@functools.lru_cache(maxsize=4096)
+def raw_start(header: int, length: int) -> bytes | tuple[()]:
+    """For `startswith`: the 17 bytes before a body of this length in a `_raw_frame` with one block, if it fits."""
+    if not 0 <= length <= BLOCK_BYTES_MAX:
+        return ()
+    size = length.to_bytes(4, "little")
+    return bytes([header | ZSTD]) + size + RAW_FRAME_START + size + (length << 3 | 1).to_bytes(3, "little")
 
 
 def _decompress(header: int, stored: bytes, length: int) -> tuple[bytes, bytes]:
