@@ -1,6 +1,7 @@
 //! The contents of a file. All times are Unix milliseconds.
 
 use scatterhoard_rdb::StreamId;
+use scatterhoard_store::{KeyAttributes, UnixMillis};
 
 use crate::Payload;
 use crate::rdb::unsupported::MODULE_DATA;
@@ -43,9 +44,18 @@ pub struct Key {
     pub deadline_ms: Option<u64>,
     /// Its value.
     pub value: Value,
+    /// Its soft deadline and tags, which only the files of Scatterhoard have.
+    pub(crate) entry: Option<KeyAttributes>,
 }
 
 impl Key {
+    /// Its deadlines and tags. `None` if it has neither a soft deadline nor tags.
+    #[must_use]
+    pub fn attributes(&self) -> Option<KeyAttributes> {
+        let deadline = self.deadline_ms.map(|it| UnixMillis::new(it.max(1)));
+        self.entry.clone().map(|entry| KeyAttributes { deadline, ..entry })
+    }
+
     /// Returns true if the key, or each of its fields, has expired at this time.
     #[must_use]
     pub fn is_expired(&self, now_ms: u64) -> bool {

@@ -16,7 +16,8 @@ use std::io::{BufRead, BufReader, Read};
 use scatterhoard_rdb::encoding::{TYPE_ARRAY, TYPE_LIBRARY};
 use scatterhoard_rdb::payload::Trailer;
 use scatterhoard_rdb::{Encoding, Family, Source};
-use scatterhoard_store::dump::export::RdbVersion;
+use scatterhoard_store::KeyAttributes;
+use scatterhoard_store::dump::export::{ENTRY_PROPERTY, RdbVersion, parse_entry_property};
 use xxhash_rust::xxh3::xxh3_128;
 
 pub use self::payload::Payload;
@@ -175,6 +176,8 @@ struct Records<R> {
     database: u32,
     /// Of the next key.
     deadline_ms: Option<u64>,
+    /// Of the next key.
+    entry: Option<KeyAttributes>,
     /// Of the key whose value is being read.
     name: Option<Vec<u8>>,
 }
@@ -182,7 +185,7 @@ struct Records<R> {
 impl<R: BufRead> Records<R> {
     fn new(mut input: Input<R>, version: u16) -> Self {
         input.recorded = Some(Vec::new());
-        Self { input, version, database: 0, deadline_ms: None, name: None }
+        Self { input, version, database: 0, deadline_ms: None, entry: None, name: None }
     }
 
     /// Returns `None` for a record that is no item.
@@ -198,7 +201,12 @@ impl<R: BufRead> Records<R> {
             OPCODE_MODULE_DATA => return unsupported::module_data(input).map(Some),
             TYPE_LIBRARY => return Ok(Some(Item::Library(input.string()?))),
             OPCODE_PROPERTY => {
-                return Ok(Some(Item::Property { name: input.string()?, value: input.string()? }));
+                let (name, value) = (input.string()?, input.string()?);
+                if name != ENTRY_PROPERTY {
+                    return Ok(Some(Item::Property { name, value }));
+                }
+                let entry = parse_entry_property(&value);
+                self.entry = Some(entry.ok_or(Problem::Damaged("invalid tags"))?);
             }
             OPCODE_SLOT_SIZES => input.skip_numbers(3)?,
             OPCODE_SIZES => input.skip_numbers(2)?,
@@ -229,7 +237,8 @@ impl<R: BufRead> Records<R> {
         };
         let (name, deadline_ms) = (self.name.take().unwrap_or_default(), self.deadline_ms.take());
         let is_empty = matches!(&value, Value::Collection(it) if it.is_empty());
-        Ok((!is_empty).then_some(Key { database: self.database, name, deadline_ms, value }))
+        let entry = self.entry.take();
+        Ok((!is_empty).then_some(Key { database: self.database, name, deadline_ms, value, entry }))
     }
 }
 

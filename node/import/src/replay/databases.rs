@@ -9,7 +9,7 @@ use scatterhoard_slots::Slot;
 use scatterhoard_store::dump::convert;
 use scatterhoard_store::dump::replay::ReplayTable;
 use scatterhoard_store::{
-    Expiry, InitialAccess, OpError, Reply, SetCondition, SetReply, UnixMillis, Write,
+    Expiry, InitialAccess, OpError, Reply, RestoredValue, SetCondition, SetReply, UnixMillis, Write,
 };
 
 use super::placeholders::Placeholders;
@@ -53,7 +53,14 @@ impl Databases {
     }
 
     /// Adds a key of a dump.
-    pub(super) fn add(&mut self, Key { database, name: key, deadline_ms, value }: &Key) -> Outcome {
+    pub(super) fn add(&mut self, key: &Key) -> Outcome {
+        let reply = self.add_value(key)?;
+        let Some(attributes) = key.attributes() else { return Ok(reply) };
+        let (key, value) = (&key.name, RestoredValue::Keep);
+        checked(self.table().write(Write::RestoreWithAttributes { key, value, attributes }))
+    }
+
+    fn add_value(&mut self, Key { database, name: key, deadline_ms, value, .. }: &Key) -> Outcome {
         self.selected = *database;
         let expiry = deadline_ms.map_or(Expiry::Clear, |it| Expiry::At(UnixMillis::new(it.max(1))));
         match value {

@@ -2,10 +2,13 @@
 //!
 //! ```text
 //! file    signature, (0xfa, name, value)*, (0xf5, library)*, (0xfe, database, key*)*, 0xff, CRC-64
-//! key     [0xfc, deadline u64], type, name, value as in a payload of DUMP
+//! key     [0xfa, "hoard-entry", entry], [0xfc, deadline u64], type, name, value as in a payload of DUMP
+//! entry   the soft deadline or 0, and the hashes of the tags: hexadecimal numbers with spaces between them
 //! ```
+//! Redis and Valkey ignore a property that they do not know, wherever it is.
+//!
 //! Keys are copied from a store page by page, and encoded while it is unlocked. Pages follow the order of a scan, so no
-//! key appears twice, even if they come from different replicas. Servers abort on a file with a repeated key.
+//! key appears twice. Servers abort on a file with a repeated key.
 
 use scatterhoard_rdb::encoding::TYPE_LIBRARY;
 pub use scatterhoard_rdb::payload::Trailer;
@@ -17,11 +20,14 @@ use crate::collection::Collection;
 use crate::collection::rdb::{put_value, type_of};
 use crate::table::item::{Item, ValueKind};
 use crate::table::key_hash::KeyHash;
-use crate::{Cursor, Store, UnixMillis, ValueType};
+use crate::{Cursor, KeyAttributes, Store, TAGS_COUNT_MAX, Tag, UnixMillis, ValueType};
 
 const OPCODE_PROPERTY: u8 = 0xfa;
 const OPCODE_DEADLINE: u8 = 0xfc;
 const OPCODE_DATABASE: u8 = 0xfe;
+
+/// The name of the property with the soft deadline and the tags of the next key.
+pub const ENTRY_PROPERTY: &[u8] = b"hoard-entry";
 
 /// A page is copied in a few hundred microseconds. A larger key has its own page.
 const PAGE_KEYS_COUNT: usize = 2048;
@@ -127,7 +133,7 @@ pub struct ExportPage {
     pub next: Option<Cursor>,
     /// Includes those that are unsupported.
     pub keys_count: usize,
-    /// Number of keys with tags, which a file does not have.
+    /// Number of keys with tags, which other servers ignore.
     pub tagged_count: usize,
     /// True if a key is a stream.
     pub has_streams: bool,
@@ -246,6 +252,14 @@ fn put_item(
     now: UnixMillis,
     out: &mut Output<'_>,
 ) -> Result<(), Cancelled> {
+    if !item.meta().is_none() {
+        let soft_ms = item.meta().soft_deadline().map_or(0, UnixMillis::millis);
+        let numbers = std::iter::once(soft_ms).chain(item.meta().tags().map(Tag::hash));
+        let value = Vec::from_iter(numbers.map(|it| format!("{it:x}"))).join(" ");
+        out.bytes.push(OPCODE_PROPERTY);
+        put_string(&mut out.bytes, ENTRY_PROPERTY);
+        put_string(&mut out.bytes, value.as_bytes());
+    }
     if let Some(deadline) = item.deadline() {
         out.bytes.push(OPCODE_DEADLINE);
         out.bytes.extend(deadline.millis().to_le_bytes());
@@ -253,6 +267,16 @@ fn put_item(
     out.bytes.push(type_of(item, now, out.version).expect("the item was checked"));
     out.put_string(item.key())?;
     put_value(item, seed, now, out)
+}
+
+/// Reads the value of an [`ENTRY_PROPERTY`]. The result has no deadline. `None`: it is damaged.
+#[must_use]
+pub fn parse_entry_property(value: &[u8]) -> Option<KeyAttributes> {
+    let mut numbers = str::from_utf8(value).ok()?.split(' ').map(|it| u64::from_str_radix(it, 16));
+    let soft_deadline = Some(numbers.next()?.ok()?).filter(|&it| it > 0).map(UnixMillis::new);
+    let tags = numbers.take(TAGS_COUNT_MAX + 1).map(|it| it.ok().map(Tag::from_hash));
+    let tags: Vec<_> = tags.collect::<Option<_>>()?;
+    (tags.len() <= TAGS_COUNT_MAX).then_some(KeyAttributes { deadline: None, soft_deadline, tags })
 }
 
 /// One key of a file of Redis 8.8, with its expired fields. It must not be a filter.

@@ -9,9 +9,9 @@ use scatterhoard_store::{
 };
 
 use crate::data::transfer::KeyWriter;
-use crate::data::transfer::connection::word;
 use crate::data::transfer::record::{
     Content, Group, HashField, Part, PendingEntry, StreamEntry, StreamId, StreamState,
+    restore_command,
 };
 
 /// A collection with more memory, or with a longer payload, is written in parts.
@@ -91,21 +91,6 @@ fn write_parts(
         }
         Ok(())
     })
-}
-
-fn restore_command(key: &[u8], value: &[&[u8]], attributes: &KeyAttributes) -> Vec<Vec<u8>> {
-    let mut words = vec![word("HOARD.RESTORE"), key.to_vec()];
-    words.extend(value.iter().map(|it| it.to_vec()));
-    for (name, time) in [("PXAT", attributes.deadline), ("SOFTAT", attributes.soft_deadline)] {
-        if let Some(time) = time {
-            words.extend([word(name), word(i64::try_from(time.millis()).unwrap_or(i64::MAX))]);
-        }
-    }
-    if !attributes.tags.is_empty() {
-        words.extend([word("TAGS"), word(attributes.tags.len())]);
-        words.extend(attributes.tags.iter().map(|tag| word(tag.hash().cast_signed())));
-    }
-    words
 }
 
 fn parts(collection: StoredCollection<'_>) -> Box<dyn Iterator<Item = Part> + '_> {

@@ -16,7 +16,7 @@ use self::contents::{Contents, LoadOptions};
 pub(super) use self::paths::names_file;
 use super::key_writer::{KeyWriter, Route};
 use super::location::Location;
-use super::record::{Content, Library};
+use super::record::{Content, Library, restore_command};
 use super::report::{Omission, counted, quoted};
 use super::routes::{HIGH_DATABASE_HINT, plan_routes};
 use super::target::{CopyPlan, DATABASES_COUNT, Target};
@@ -34,6 +34,7 @@ struct Selection {
     /// The time of the target at the start.
     now_ms: u64,
     skips_module_data: bool,
+    drops_tags: bool,
 }
 
 impl Selection {
@@ -69,7 +70,13 @@ pub(super) fn import(path: &Path, to: Vec<Location>, args: &ImportOptions) -> an
     // The first pass may take minutes.
     check_empty(&mut target, &[])?;
     let (now_ms, skips_module_data) = (target.sink.time_ms()?, args.skip_module_data);
-    let selection = Selection { from_database, to_database, now_ms, skips_module_data };
+    let selection = Selection {
+        from_database,
+        to_database,
+        now_ms,
+        skips_module_data,
+        drops_tags: args.drop_tags,
+    };
     let options = LoadOptions { allows_truncated: args.allow_truncated, logged: None };
     let (contents, survey) = Contents::load(files, selection, options)?;
     ensure!(
@@ -172,20 +179,28 @@ fn write(item: Item, selection: Selection, writer: &mut KeyWriter) -> anyhow::Re
         Item::Library(_) | Item::Property { .. } => return Ok(()),
     };
     let Some(route) = selection.route(&key) else { return Ok(()) };
+    let mut attributes = key.attributes();
+    attributes.iter_mut().filter(|_| selection.drops_tags).for_each(|it| it.tags.clear());
     let reason = match key.value {
         _ if route.to >= DATABASES_COUNT => HIGH_DATABASE_HINT.to_owned(),
         Value::Unsupported(kind) => format!("{kind} is not supported"),
         Value::String(value) => {
             writer.select(route)?;
-            return writer.put(
-                key.name,
-                Content::String { value, fresh_ms: None },
-                key.deadline_ms,
-            );
+            let content = match attributes {
+                Some(attributes) => {
+                    let command = restore_command(&key.name, &[b"STRING", &value], &attributes);
+                    Content::Commands(vec![command])
+                }
+                None => Content::String { value, fresh_ms: None },
+            };
+            return writer.put(key.name, content, key.deadline_ms);
         }
         Value::Collection(payload) => {
             writer.select(route)?;
-            return writer.put_collection(key.name, &payload, key.deadline_ms);
+            return match attributes {
+                Some(attributes) => writer.put_collection_with(&key.name, &payload, attributes),
+                None => writer.put_collection(key.name, &payload, key.deadline_ms),
+            };
         }
     };
     writer.report.leave_out_key(route.from, &key.name, Omission::Unsupported, &reason);

@@ -2,10 +2,11 @@
 //! large ones into parts, and reports the outcome of each.
 
 use scatterhoard_import::Payload;
+use scatterhoard_store::{KeyAttributes, UnixMillis};
 
 use super::failure::KeyFailure;
 use super::parts;
-use super::record::{Content, Library, Record};
+use super::record::{Content, Library, Record, restore_command};
 use super::report::{Omission, Report, quoted};
 use super::sink::{Sink, Upload};
 
@@ -95,8 +96,21 @@ impl KeyWriter {
     ) -> anyhow::Result<()> {
         match parts::is_small(payload) {
             true => self.put(key, Content::Payload(payload.to_dump()), deadline_ms),
-            false => self.put_elements(&key, payload, deadline_ms),
+            false => self.put_elements(&key, payload, deadline_ms, None),
         }
+    }
+
+    /// As [`Self::put_collection`], for one with a soft deadline or tags.
+    pub(super) fn put_collection_with(
+        &mut self,
+        key: &[u8],
+        payload: &Payload,
+        mut attributes: KeyAttributes,
+    ) -> anyhow::Result<()> {
+        // The upload sets the deadline, after it has counted the elements.
+        let deadline_ms = attributes.deadline.take().map(UnixMillis::millis);
+        let last_command = restore_command(key, &[b"KEEP"], &attributes);
+        self.put_elements(key, payload, deadline_ms, Some(&last_command))
     }
 
     fn put_elements(
@@ -104,9 +118,12 @@ impl KeyWriter {
         key: &[u8],
         payload: &Payload,
         deadline_ms: Option<u64>,
+        last_command: Option<&[Vec<u8>]>,
     ) -> anyhow::Result<()> {
         let outcome = self.sink.write_in_parts(key, |upload| {
-            parts::upload(payload, upload, &self.report).map(|()| deadline_ms)
+            parts::upload(payload, upload, &self.report)?;
+            last_command.into_iter().for_each(|words| upload.end_with(words.to_vec()));
+            Ok(deadline_ms)
         });
         self.report.hide_elements();
         self.record(key, outcome)
@@ -134,7 +151,7 @@ impl KeyWriter {
             if let (Content::Payload(dump), Err(_)) = (&record.content, &outcome)
                 && let Ok(payload) = Payload::from_dump(dump)
             {
-                self.put_elements(record.key, &payload, record.deadline_ms)?;
+                self.put_elements(record.key, &payload, record.deadline_ms, None)?;
             } else {
                 self.record(record.key, outcome.map_err(KeyFailure::Rejected))?;
             }

@@ -1,6 +1,9 @@
 //! The forms in which a source passes data to a sink. All times are Unix milliseconds.
 
 pub(crate) use scatterhoard_import::{Group, PendingEntry, StreamId, StreamState};
+use scatterhoard_store::KeyAttributes;
+
+use super::connection::word;
 
 /// A key that is written at once.
 pub(crate) struct Record<'k> {
@@ -19,6 +22,26 @@ pub(crate) enum Content {
     Payload(Vec<u8>),
     /// The words of commands that together replace the key, and set its deadline.
     Commands(Vec<Vec<Vec<u8>>>),
+}
+
+/// The words of `HOARD.RESTORE`. `value` are those after the key.
+pub(crate) fn restore_command(
+    key: &[u8],
+    value: &[&[u8]],
+    attributes: &KeyAttributes,
+) -> Vec<Vec<u8>> {
+    let mut words = vec![word("HOARD.RESTORE"), key.to_vec()];
+    words.extend(value.iter().map(|it| it.to_vec()));
+    for (name, time) in [("PXAT", attributes.deadline), ("SOFTAT", attributes.soft_deadline)] {
+        if let Some(time) = time {
+            words.extend([word(name), word(i64::try_from(time.millis()).unwrap_or(i64::MAX))]);
+        }
+    }
+    if !attributes.tags.is_empty() {
+        words.extend([word("TAGS"), word(attributes.tags.len())]);
+        words.extend(attributes.tags.iter().map(|tag| word(tag.hash().cast_signed())));
+    }
+    words
 }
 
 /// Some elements of a collection, which follow those of the previous part.

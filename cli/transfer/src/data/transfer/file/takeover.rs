@@ -46,7 +46,13 @@ pub fn import(
     let connection = Connection::open(&node)?;
     let mut sink = Sink::new(vec![node], connection)?;
     let now_ms = sink.time_ms()?;
-    let selection = Selection { from_database: None, to_database: None, now_ms, skips_module_data };
+    let selection = Selection {
+        from_database: None,
+        to_database: None,
+        now_ms,
+        skips_module_data,
+        drops_tags: false,
+    };
     let options = LoadOptions { allows_truncated, logged: Some(progress) };
     let (contents, survey) = Contents::load(paths::open(path)?, selection, options)?;
     ensure!(
