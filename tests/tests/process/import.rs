@@ -253,7 +253,8 @@ fn both_ports_of_another_cluster_are_sources_and_tagged_keys_are_left_out() {
     Server::open(from, 3).run("SET third 3");
 
     let output = import(old.ports(0).listen(), to, &[]);
-    assert_fails(&output, 1, "a cluster port has only the sharded database 0");
+    assert_fails(&output, 1, "2 items were left out");
+    assert!(output.stdout.contains("the any-key port has 1 key"), "{output:?}");
     assert!(output.stdout.contains("key \"tagged\" of database 0: its tags"), "{output:?}");
     assert_eq!(target.number("EXISTS tagged"), 0);
     assert_eq!(target.number("DBSIZE"), source.number("DBSIZE") - 1);
@@ -266,6 +267,30 @@ fn both_ports_of_another_cluster_are_sources_and_tagged_keys_are_left_out() {
         let deadlines = format!("HPEXPIRETIME {key} FIELDS 2 f1 f2");
         assert_eq!(target.run(&deadlines), source.run(&deadlines));
     }
+}
+
+#[test]
+fn keys_at_the_other_port_of_the_source_fail_an_import_and_a_comparison() {
+    let old = Cluster::with_flags(1, &["--any-key-database-0", "unsharded"]);
+    let cluster = Cluster::new(1);
+    let (from, to) = (any_key(&old), any_key(&cluster));
+    Server::open(from, 0).run("SET unsharded v");
+    let _complete = import(from, to, &["--replace", "--verify"]).expect_success();
+
+    assert_eq!(old.client().execute_with_retries(&[b"SET", b"sharded", b"v"]), Value::ok());
+    for (from, other) in [(from, "cluster"), (old.ports(0).listen(), "any-key")] {
+        Server::open(to, 0).run("FLUSHALL");
+        for (flag, status) in [("--replace", 1), ("--verify", 3)] {
+            let output = import(from, to, &[flag]);
+            let is_listed = output.stdout.contains(&format!("the {other} port has 1 key"));
+            assert!(output.status == Some(status) && is_listed, "{output:?}");
+        }
+        for flag in ["--skip-unsupported", "--from-database=0"] {
+            let _accepted = import(from, to, &["--replace", "--verify", flag]).expect_success();
+        }
+    }
+    let output = import(old.ports(0).listen(), to, &["--verify", "--from-database=1"]);
+    assert_fails(&output, 1, "has only database 0");
 }
 
 #[test]

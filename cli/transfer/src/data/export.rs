@@ -13,6 +13,7 @@ use signal_hook::consts::{SIGINT, SIGTERM};
 use self::file::PartialFile;
 use crate::data::transfer::connection::Connection;
 use crate::data::transfer::endpoint::Endpoint;
+use crate::data::transfer::report::counted;
 use crate::data::transfer::server_info;
 use crate::options::ExportOptions;
 use crate::output::numbers::format_bytes;
@@ -42,10 +43,10 @@ pub fn run(args: &ExportOptions) -> anyhow::Result<ExitCode> {
     let path = args.file.display();
     let Totals { written_count, skipped_count, tagged_count, bytes, .. } =
         export(args, from.as_ref()).with_context(|| format!("{path} was not written"))?;
-    let keys = |count| format!("{count} {}", if count == 1 { "key" } else { "keys" });
+    let keys = |count| counted(count, "key", "keys");
     if tagged_count > 0 {
         warn(&format!(
-            "the file lacks the tags of {}; `hoard backup` keeps them",
+            "Redis and Valkey ignore the tags of {}; `hoard import` restores them",
             keys(tagged_count)
         ));
     }
@@ -75,7 +76,7 @@ fn export(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Total
         Ok(())
     };
     // A node ends an export that is not read, and may close an idle connection.
-    let totals = repeat_if_suspended(|| {
+    repeat_if_suspended(|| {
         check_running()?;
         let mut node = first.take().map_or_else(
             || {
@@ -89,14 +90,27 @@ fn export(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Total
         let totals =
             begin(&mut node, args).and_then(|()| receive(&mut node, &mut file, &is_interrupted));
         check_running()?;
-        totals.and_then(|totals| file.complete().map(|()| totals))
-    })?;
-    if omits_sharded && totals.sharded_count != Some(0) {
-        warn(
-            "database 0 of the file is that of the any-key port; `redis-cli --cluster backup` exports that of the cluster port",
-        );
-    }
-    Ok(totals)
+        let totals = totals?;
+        if totals.sharded_count.map_or(omits_sharded, |count| count > 0) {
+            leave_out_sharded(totals.sharded_count, args)?;
+        }
+        file.complete().map(|()| totals)
+    })
+}
+
+/// A file has one database 0, and the cluster has two. `count` is `None` if the node could not count the keys.
+fn leave_out_sharded(count: Option<u64>, args: &ExportOptions) -> anyhow::Result<()> {
+    let keys = count.map_or("uncounted keys".to_owned(), |it| counted(it, "key", "keys"));
+    let reason = format!(
+        "database 0 of the file is that of the any-key port, and that of the cluster port has {keys}"
+    );
+    ensure!(
+        args.skip_unsupported,
+        "{reason}; `hoard backup` keeps both. Or add --skip-unsupported, and export the second one with \
+         `redis-cli --cluster backup`"
+    );
+    warn(&format!("left out: {reason}"));
+    Ok(())
 }
 
 fn connect(args: &ExportOptions, from: Option<&Endpoint>) -> anyhow::Result<Connection> {

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use scatterhoard_ring::{ClusterMap, MapChange};
+use scatterhoard_ring::{ClusterMap, MapChange, Sharding};
 use scatterhoard_store::EventFilter;
 use tracing::warn;
 
@@ -85,6 +85,22 @@ pub(super) fn mark(core: &ControlContext, map: ClusterMap) -> Result<ClusterMap,
             path.display()
         ))
     })
+}
+
+/// Refuses the join of a node with the files of a Redis Cluster. Unlike those of a single server's replica, they may have
+/// the only copy of a shard.
+pub(super) fn check_join(config: &Config) -> Result<(), StartError> {
+    match &config.takeover {
+        Some(path) if config.any_key_database_0 == Sharding::Sharded => {
+            Err(StartError::Refused(format!(
+                "{} may have the keys of another shard, and a node that joins imports nothing. Move the files of Redis \
+                 away, and start this node again. Unless the cluster has their keys, then run \
+                 `hoard import --from FILE --to ANY-KEY-PORT --replace`",
+                path.display()
+            )))
+        }
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// Admits clients after this node has joined an existing cluster.

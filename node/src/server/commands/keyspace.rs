@@ -27,7 +27,7 @@ use scatterhoard_ring::{Database, DatabaseSlot, Feature, Slot, SlotRange};
 use scatterhoard_store::{Cursor, Store, UnixMillis, ValueType};
 use tokio::time::Instant;
 
-pub(crate) use self::databases::{database_sizes, sharded_keys_count};
+pub(crate) use self::databases::{database_sizes, other_port_keys_count};
 pub(crate) use self::inspect::count_tagged;
 use self::inspect::{Fields, TopKeys, put_fields, put_top_keys};
 use self::message::PartitionRequest;

@@ -93,6 +93,12 @@ impl ConnectionState {
     }
 
     async fn info_text(&self, sections: &[&[u8]]) -> String {
+        // It asks all leaders, so no group of sections has it.
+        if matches!(sections, [only] if only.eq_ignore_ascii_case(b"otherport")) {
+            let count = keyspace::other_port_keys_count(&self.core, self.client.origin);
+            let count = Box::pin(count).await.map(|it| it.to_string()).unwrap_or_default();
+            return format!("# Otherport\r\nother_port_keys:{count}\r\n");
+        }
         if info::has_role(sections) {
             roles::settle(&self.core.admin, self.origin).await;
             let is_master = roles::is_master(&self.core.admin, self.origin);

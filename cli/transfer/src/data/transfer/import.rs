@@ -19,7 +19,7 @@ use super::report::{Omission, Report, quoted, warn};
 use super::routes::{HIGH_DATABASE_HINT, plan_routes};
 use super::scope::Scope;
 use super::sink::Sink;
-use super::source::{Inventory, Source, StaleReplica, TaggedKeys};
+use super::source::{Inventory, OTHER_PORT, Source, StaleReplica, TaggedKeys};
 use super::target::{CopyPlan, DATABASES_COUNT, Target, parse_targets};
 use super::verify::{self, Comparison};
 use crate::options::ImportOptions;
@@ -138,6 +138,9 @@ fn write_all(
     KeyWriter { sink, report, .. }: &mut KeyWriter,
 ) -> anyhow::Result<()> {
     list_queues(inventory, report);
+    if let Some(reason) = &inventory.other_port {
+        report.leave_out(OTHER_PORT, Omission::Unsupported, reason);
+    }
     copy_functions(inventory, sink, report)?;
     copy_keys(routes, source, sink, report)
 }

@@ -27,12 +27,15 @@ use super::key_writer::Route;
 use super::record::Library;
 use super::refusals;
 use super::reply::{self, BadReply, Fields};
-use super::report::{Omission, Report, quoted, warn};
+use super::report::{Omission, Report, counted, quoted, warn};
 use super::server_info::{self, LIST_LIBRARIES, ServerInfo};
 use super::sink::Sink;
 
 /// Keys of one `SCAN`, which are then read and written in pipelines.
 pub(super) const PAGE_KEYS_COUNT: usize = 1000;
+
+/// The name of [`Inventory::other_port`] in lists.
+pub(super) const OTHER_PORT: &str = "the databases of the other port";
 
 /// The treatment of keys with tags. Only hashes of tags are stored, and no command returns them.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,6 +73,8 @@ pub(super) struct Inventory {
     pub(super) libraries_error: Option<BadReply>,
     /// Queues with pending writes or dead letters.
     pub(super) queues: BTreeSet<Vec<u8>>,
+    /// The reason why wanted keys of a Scatterhoard are out of reach at this port.
+    pub(super) other_port: Option<String>,
 }
 
 /// The progress of the copy of one database.
@@ -113,6 +118,10 @@ impl Source {
         let has_inspect = info.is_scatterhoard()
             && !reply::is_unknown_command(&connection.query_one(&[b"HOARD.INSPECT", b"key"])?);
         if let Some(database @ 1..) = seed.url.database {
+            ensure!(
+                !(info.is_scatterhoard() && info.is_cluster()),
+                "{seed} is a cluster port, which has only database 0; use the any-key port"
+            );
             connection.select(database)?;
         }
         let dialect = Dialect {
@@ -174,12 +183,6 @@ impl Source {
 
     /// Warns of data whose existence the source does not reveal.
     pub(super) fn warn_of_hidden_data(&self, tagged_keys: TaggedKeys) {
-        if self.has_inspect && self.info.is_cluster() && self.seed.url.database.is_none() {
-            warn(
-                "a cluster port has only the sharded database 0; to copy the other databases, \
-                 use the any-key port in --from",
-            );
-        }
         if self.info.is_scatterhoard() && !self.has_inspect && tagged_keys == TaggedKeys::LeaveOut {
             warn(
                 "this release of the source does not show which keys have tags; they are copied \
@@ -223,7 +226,34 @@ impl Source {
             }
         }
         inventory.keys_counts.retain(|_, count| *count > 0);
+        inventory.other_port = self.check_other_port()?;
         Ok(inventory)
+    }
+
+    /// Returns the reason if the user wants all databases, and some with keys are only at the other port of the source.
+    fn check_other_port(&self) -> anyhow::Result<Option<String>> {
+        let has_all = !self.info.is_cluster()
+            && (self.info.field("any_key_database_0") != "unsharded"
+                || !self.info.field("sharded_database").is_empty());
+        if !self.has_inspect || has_all || self.seed.url.database.is_some() {
+            return Ok(None);
+        }
+        let reply = self.connect(&self.seed.url.addr)?.query_one(&[b"INFO", b"otherport"])?;
+        let keys = match ServerInfo::parse(reply)?.field("other_port_keys").parse() {
+            Ok(0) => return Ok(None),
+            Ok(count) => format!("has {}", counted(count, "key", "keys")),
+            Err(_) => "may have keys, which the source has not counted".to_owned(),
+        };
+        Ok(Some(match self.info.is_cluster() {
+            true => format!(
+                "the any-key port {keys}, and a cluster port has only the sharded database 0; use the any-key \
+                 port in --from, or select this database with --from-database 0"
+            ),
+            false => format!(
+                "the cluster port {keys}, in its own database 0; import that with the cluster port in --from, \
+                 and --from-database 0"
+            ),
+        }))
     }
 
     /// `INFO` of Scatterhoard omits the keys of partitions that do not answer in time; `DBSIZE` fails instead.

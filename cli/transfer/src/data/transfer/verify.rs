@@ -17,7 +17,7 @@ use super::record::Library;
 use super::report::{counted, quoted};
 use super::scope::Scope;
 use super::sink::Sink;
-use super::source::{Dialect, Slots, Source};
+use super::source::{Dialect, Inventory, OTHER_PORT, Slots, Source};
 use crate::output::progress;
 use crate::print_text;
 
@@ -55,6 +55,7 @@ pub(super) fn run(
     if let Some(error) = &inventory.libraries_error {
         bail!("cannot list the functions of the source: {error}");
     }
+    comparison.add_unreadable(&inventory);
     let shards = source.shards()?;
     let nodes = shards.iter().map(|(addr, _)| Primary::open(&source.seed.at(addr)));
     let mut primaries =
@@ -112,6 +113,19 @@ fn check_stable(primaries: &mut Primaries, source: &Source) -> anyhow::Result<()
 impl Comparison {
     pub(super) fn new(skips_unsupported: bool) -> Self {
         Self { skips_unsupported, keys_count: 0, differences_count: 0, limited_count: 0 }
+    }
+
+    /// Reports the data that an import leaves in the source, although it is in no database that is compared.
+    fn add_unreadable(&mut self, inventory: &Inventory) {
+        if self.skips_unsupported {
+            return;
+        }
+        if let Some(reason) = &inventory.other_port {
+            self.add(OTHER_PORT, Difference::Other(reason.clone()));
+        }
+        for queue in &inventory.queues {
+            self.add(&format!("queue {}", quoted(queue)), Difference::Missing);
+        }
     }
 
     /// Returns the keys that differ now. They may have changed or expired between the two reads.

@@ -3,9 +3,8 @@
 use scatterhoard_command::{CommandError, ExportCommand, ExportContent, ExportOptions, SyncOption};
 use scatterhoard_resp::Encoder;
 use scatterhoard_ring::Database;
-use tokio::time::Instant;
 
-use super::{Chunk, Export, KEEP_ALIVE_INTERVAL};
+use super::{Chunk, Export};
 use crate::origin::Origin;
 use crate::server::commands::{ConnectionState, keyspace};
 
@@ -62,8 +61,11 @@ impl ConnectionState {
                     Ok(chunk) => {
                         let sharded_count = match chunk.is_last && self.omits_sharded_database() {
                             true => {
-                                let deadline = Instant::now() + KEEP_ALIVE_INTERVAL;
-                                Box::pin(keyspace::sharded_keys_count(&self.core, deadline)).await
+                                Box::pin(keyspace::other_port_keys_count(
+                                    &self.core,
+                                    Origin::AnyKey,
+                                ))
+                                .await
                             }
                             false => None,
                         };

@@ -23,6 +23,9 @@ use crate::server::context::ServerContext;
 /// Time that `INFO` waits for other nodes. Clients send it when they connect, also during a failover.
 const SIZE_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// Time to count the keys of the other port. An import or export fails without that number.
+const OTHER_PORT_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The sizes of the databases, from database 0 on. On the cluster port: the keys that this node leads.
 pub(crate) async fn database_sizes(
     core: &Arc<ServerContext>,
@@ -49,14 +52,23 @@ pub(crate) async fn database_sizes(
     join_all(sizes.collect::<Vec<_>>()).await
 }
 
-/// The number of keys in the sharded database; `None` if a partition does not answer by the deadline.
-pub(crate) async fn sharded_keys_count(
-    core: &Arc<ServerContext>,
-    deadline: Instant,
-) -> Option<u64> {
-    let client =
-        KeyspaceClient { core: Arc::clone(core), origin: Origin::AnyKey, database: Database::ZERO };
-    tokio::time::timeout_at(deadline, client.sum(KeyspaceRequest::Count)).await.ok()?
+/// The number of keys that a port does not export, because they are in databases of the other one. `None` if a partition does
+/// not answer in time.
+pub(crate) async fn other_port_keys_count(core: &Arc<ServerContext>, port: Origin) -> Option<u64> {
+    let deadline = Instant::now() + OTHER_PORT_TIMEOUT;
+    let map = Box::pin(metadata::current_map(&core.control, deadline)).await?;
+    let any_key = (0..).map_while(Database::with_index).map(|it| map.any_key_database(it));
+    let others: Vec<_> = match port == Origin::Cluster {
+        true => any_key.filter(|&it| it != Database::ZERO && map.is_open(it)).collect(),
+        false => {
+            Vec::from_iter(map.any_key_number(Database::ZERO).is_none().then_some(Database::ZERO))
+        }
+    };
+    let counts = others.into_iter().map(|database| async move {
+        let client = KeyspaceClient { core: Arc::clone(core), origin: Origin::AnyKey, database };
+        client.sum(KeyspaceRequest::Count).await
+    });
+    tokio::time::timeout_at(deadline, join_all(counts)).await.ok()?.into_iter().sum()
 }
 
 fn size_of<'a>(replicas: impl Iterator<Item = &'a Arc<Partition>>) -> DatabaseSize {
