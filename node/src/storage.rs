@@ -4,6 +4,7 @@
 pub mod fuzz;
 mod load;
 pub(crate) mod redis_folder;
+mod spool;
 pub(crate) mod status;
 
 use std::collections::BTreeMap;
@@ -24,10 +25,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::error;
 
+pub(crate) use self::load::ranges::RangeReader;
 pub(crate) use self::load::{Loader, Parts, loaded_bytes};
 pub use self::load::{read_store, verify};
 #[doc(hidden)]
 pub use self::redis_folder::FoundFiles;
+pub(crate) use self::spool::{Spool, reserve_bytes};
 use self::status::Loading;
 use crate::config::RuntimeConfig;
 use crate::runtime_config::save_rules::SaveRules;

@@ -122,6 +122,8 @@ pub enum Feature {
     KeySamples,
     /// Steps with the last uses of keys.
     LoggedUses,
+    /// Requests of an export for the data file of a partition.
+    ExportCopies,
     /// Followers report the written end of their files, for which commits wait in the mode `everysec`.
     WrittenEnds,
 }
@@ -157,7 +159,7 @@ impl Feature {
             | Self::CommandTimes
             | Self::KeySamples
             | Self::LoggedUses => ClusterVersion(6),
-            Self::WrittenEnds => ClusterVersion(7),
+            Self::WrittenEnds | Self::ExportCopies => ClusterVersion(7),
         }
     }
 
@@ -184,6 +186,7 @@ impl Feature {
             Self::ClaimingReads => "XREADGROUP with CLAIM",
             Self::CommandTimes => "the time of a forwarded command",
             Self::KeySamples => "a sample of keys",
+            Self::ExportCopies => "an export of one instant",
             Self::LoggedUses => "the last uses of keys",
             Self::WrittenEnds => "the written end of a follower's file",
             Self::FollowerCounts => "a wait for followers",

@@ -1,4 +1,4 @@
-//! The plan of a backup, and the data file of each partition from its leader, for HTTP and for `HOARD.EXPORT`.
+//! The plan of a backup, and the data file of each partition from its leader, for HTTP and for exports.
 //!
 //! A file is produced as fast as its reader accepts it. Only copies of large collections between slots wait for it, so the
 //! caller must drop the file of a reader that is too slow. An error is the reason why a later attempt may succeed.
@@ -22,6 +22,7 @@ use crate::admin::context::AdminContext;
 use crate::admin::mode;
 use crate::clock::WallClock as _;
 use crate::control::map::metadata;
+use crate::partition::Partition;
 
 /// Maximum number of data files that a node sends at a time. Each one takes processor time from clients.
 pub(super) const FILES_COUNT_MAX: usize = 2;
@@ -86,7 +87,8 @@ pub(crate) struct BackupFile {
     source: SnapshotStream,
     /// Bytes of the source that are not sent yet.
     rest: Bytes,
-    _permit: OwnedSemaphorePermit,
+    /// `None` for an export, which has its own limit.
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl BackupFile {
@@ -96,14 +98,19 @@ impl BackupFile {
         let (partition, map) = routes.led(id).zip(routes.cluster_map()).ok_or_else(not_leader)?;
         let permit = Arc::clone(&core.backup_permits).try_acquire_owned();
         let permit = permit.map_err(|_| "this node sends too many files of other backups")?;
+        let file = Self::begin(partition, map).await.ok_or_else(not_leader)?;
+        info!(partition = %id, estimated_bytes = file.estimated_bytes, "backup started");
+        Ok(Self { _permit: Some(permit), ..file })
+    }
+
+    /// `None`: this node does not lead the partition.
+    pub(crate) async fn begin(partition: &Partition, map: &ClusterMap) -> Option<Self> {
         // After this read, the store has every write that was acknowledged before the request.
-        let bytes = partition
-            .read(Instant::now() + CONFIRM_TIMEOUT, |store, _| store.expanded_bytes())
-            .await;
-        let estimated_bytes = bytes.ok_or_else(not_leader)?;
-        info!(partition = %id, estimated_bytes, "backup started");
+        let read =
+            partition.read(Instant::now() + CONFIRM_TIMEOUT, |store, _| store.expanded_bytes());
+        let estimated_bytes = read.await?;
         let source = SnapshotStream::begin(&partition.group, partition.slots, map);
-        Ok(Self { id, estimated_bytes, source, rest: Bytes::new(), _permit: permit })
+        Some(Self { id: partition.id, estimated_bytes, source, rest: Bytes::new(), _permit: None })
     }
 
     /// The next bytes; `None` after the last ones.

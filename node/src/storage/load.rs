@@ -1,5 +1,7 @@
 //! Builds the store of a partition from files. All functions block.
 
+pub(super) mod ranges;
+
 use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

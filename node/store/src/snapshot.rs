@@ -184,6 +184,14 @@ impl SnapshotInstall {
         self.newest_index
     }
 
+    /// Ends this installation with the slots that have arrived, so that it takes only the remaining entries. The result
+    /// continues with the next piece in `next`, an empty store, which from then on ignores the slots that have arrived.
+    #[must_use]
+    pub fn split_off(&mut self, next: &mut Store) -> Self {
+        next.slots[..self.slots_arrived].iter_mut().for_each(|it| it.applied_index = u64::MAX);
+        Self { partial_slot: self.partial_slot.take(), ..*self }
+    }
+
     /// Installation without pieces: the store is complete up to an index and needs only the later log
     /// entries.
     #[must_use]

@@ -1,5 +1,6 @@
 //! `hoard export` and `redis-cli --rdb`. A real server loads their files.
 
+mod instants;
 mod saves;
 
 use std::fs;
@@ -119,7 +120,7 @@ fn a_value_that_does_not_fit_is_named_and_never_dropped_silently() {
     let (addr, file) = (cluster.ports(0).any_key(), dump(&cluster));
     let mut server = Server::open(addr, 0);
     server.run("HOARD.SET kept 1 TAGS 1 t");
-    assert_exits(&export(&cluster, &[]), 0, "lacks the tags of 1 key");
+    assert_exits(&export(&cluster, &[]), 0, "ignore the tags of 1 key");
     assert!(fs::read(&file).unwrap().starts_with(b"REDIS0009"));
 
     for (line, reason, format) in [
@@ -146,10 +147,12 @@ fn a_value_that_does_not_fit_is_named_and_never_dropped_silently() {
         server.run("DEL k\x1b");
     }
 
-    // The slot of this key comes later.
+    // This database is copied after the survey, and after the reader has taken database 0.
     fill_buffers(&mut server);
+    let mut later = Server::open(addr, 1);
+    later.run("SET k v");
     let sync = begin_sync(addr);
-    server.run("BF.ADD a late");
+    later.run("BF.ADD a late");
     assert!(finish_sync(sync).is_none());
 }
 
@@ -242,11 +245,48 @@ fn a_suspended_export_continues_or_starts_again() {
 }
 
 #[test]
-fn the_database_of_the_cluster_port_is_mentioned_only_if_it_has_keys() {
+fn the_database_of_the_cluster_port_fails_the_export_only_if_it_has_keys() {
     let cluster = Cluster::with_flags(1, &["--any-key-database-0", "unsharded"]);
     Server::open(cluster.ports(0).any_key(), 0).run("SET unsharded v");
     let output = export(&cluster, &[]);
     assert!(output.status == Some(0) && !output.stderr.contains("cluster port"), "{output:?}");
     assert_eq!(cluster.client().execute_with_retries(&[b"SET", b"sharded", b"v"]), Value::ok());
-    assert_exits(&export(&cluster, &[]), 0, "that of the cluster port");
+    fs::remove_file(dump(&cluster)).unwrap();
+    assert_exits(&export(&cluster, &[]), 1, "that of the cluster port has 1 key");
+    assert!(!dump(&cluster).exists());
+    assert_exits(&export(&cluster, &["--skip-unsupported"]), 0, "that of the cluster port");
+    assert_eq!(Server::open(load(&dump(&cluster)).addr(), 0).number("DBSIZE"), 1);
+}
+
+#[test]
+fn an_import_restores_the_tags_and_soft_deadlines_of_an_export() {
+    let (old, new) = (Cluster::new(1), Cluster::new(1));
+    let mut source = Server::open(old.ports(0).any_key(), 0);
+    for line in
+        ["HOARD.SET s 1 PX 900000 SOFT 1 TAGS 2 t u", "SET plain 1", "HSET h f v", "HOARD.TAG h u"]
+    {
+        source.run(line);
+    }
+    source.run_each(3000, |i| format!("RPUSH l {i:0100}"));
+    source.run("HOARD.TAG l u");
+    let _written = export(&old, &[]).expect_success();
+    assert_same(&[old.ports(0).any_key()], load(&dump(&old)).addr(), 0);
+
+    // Commands after the dump make the import replay it.
+    let (file, log) = (dump(&old), old.dir().join("appendonly.aof"));
+    fs::write(&log, [&fs::read(&file).unwrap()[..], b"*2\r\n$3\r\nDEL\r\n$1\r\nx\r\n"].concat())
+        .unwrap();
+    let to = new.ports(0).any_key();
+    for (from, flags, left_count) in
+        [(&file, &[][..], 1), (&log, &[], 1), (&file, &["--drop-tags"], 4)]
+    {
+        let words =
+            ["import", "--replace", "--from", from.to_str().unwrap(), "--to", &to.to_string()];
+        let _copied = tool::run(hoard_path(), words.iter().chain(flags)).expect_success();
+        assert_same(&[old.ports(0).any_key()], to, 0);
+        let mut target = Server::open(to, 0);
+        assert!(matches!(target.run("HOARD.GET s"), Value::Array(it) if text(&it[0]) == "stale"));
+        target.run("HOARD.INVALIDATE TAG u");
+        assert_eq!(target.number("EXISTS s h l plain"), left_count, "{from:?} {flags:?}");
+    }
 }

@@ -1,26 +1,27 @@
 //! Export of keys and functions as an RDB file, for `SYNC` and `HOARD.EXPORT`.
 //!
-//! A task reads the keys page by page from their leaders, in the order of a scan. So each key is consistent and appears
-//! once, also if leaders change or partitions are reshaped, but the file is not of one point in time. The task waits for its
-//! reader, and holds only one page.
+//! A task [copies](copies) one partition after the other, each at one instant, and waits for its reader. While a member may be
+//! too old to send such copies, it reads the keys page by page from their leaders instead, in the order of a scan.
 //!
 //! A survey of all keys comes first: the version is at the start of a file, and `SYNC` has no errors after its first byte.
 //! After a later failure, the connection of `SYNC` is closed without the end mark.
 
 mod backup;
 mod command;
+mod copies;
 mod message;
 mod pages;
 #[cfg(test)]
 mod recorded;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use scatterhoard_command::{ExportContent, ExportOptions};
 use scatterhoard_replication::copy::Interrupted;
-use scatterhoard_ring::{ClusterMap, Database, GroupId, SlotRange};
+use scatterhoard_ring::{ClusterMap, Database, Feature, GroupId, SlotRange};
 use scatterhoard_store::Cursor;
 use scatterhoard_store::dump::export::{RdbVersion, Trailer, database_header, file_header};
 use tokio::sync::{Semaphore, mpsc};
@@ -28,7 +29,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::DropGuard;
 
 pub(super) use self::command::ExportState;
-use self::message::{PageEnd, PageRequest, PieceRequest};
+use self::message::{PageEnd, PageRequest, PieceRequest, Purpose};
 use self::pages::PageReader;
 pub(crate) use self::pages::handle_request;
 use crate::clock::WallClock as _;
@@ -37,8 +38,9 @@ use crate::origin::Origin;
 use crate::peer::paged::PagedResponses;
 use crate::server::context::ServerContext;
 use crate::server::dispatch::leader::LeaderSearch;
+use crate::storage::FormatError;
 
-/// Each export of a node may hold a thread, and the copy of a large value.
+/// Each export of a node may hold a thread, and the copy of a partition.
 const EXPORTS_COUNT_MAX: usize = 8;
 
 /// An export ends if its reader takes nothing for this long, as any connection that does not read its replies.
@@ -77,6 +79,14 @@ pub(crate) enum ExportError {
     NoLeader(String),
     #[error("the export lost a leader in the middle of a large value; try again")]
     Interrupted,
+    #[error(
+        "the copy of a partition was interrupted several times; the log of its leader has the reason"
+    )]
+    Unsteady,
+    #[error("{} has no room for the temporary copy of a partition; free some space", .0.display())]
+    NoRoom(PathBuf),
+    #[error("cannot read the temporary copy of a partition: {0}")]
+    Unreadable(FormatError),
     #[error("the export has ended, because it was not read for a minute or the node stops")]
     Abandoned,
     #[error("the backup was interrupted: {0}")]
@@ -165,13 +175,13 @@ impl Writer {
                 cursor: Cursor::at_slot(slots.first()).number(),
                 last: slots.last(),
                 version: version.number(),
-                is_survey: false,
+                purpose: Purpose::Scan,
             };
         let mut version = self.options.version.unwrap_or(RdbVersion::Redis7_0);
         let mut has_streams = false;
         for &range in &ranges {
             has_streams |= self
-                .read_range(PageRequest { is_survey: true, ..first_page(range, version) })
+                .read_range(PageRequest { purpose: Purpose::Survey, ..first_page(range, version) })
                 .await?;
         }
         if self.options.version.is_none() && !has_streams && libraries.is_empty() {
@@ -183,7 +193,11 @@ impl Writer {
             let number = self.core.shared.database_number(origin, of_database[0].0);
             self.send_bytes(database_header(number).into()).await?;
             for &range in of_database {
-                self.read_range(first_page(range, version)).await?;
+                let page = first_page(range, version);
+                match map.versions.allows(Feature::ExportCopies) {
+                    true => self.copy_range(page, version).await?,
+                    false => self.read_range(page).await.map(drop)?,
+                }
             }
         }
         let bytes = Bytes::copy_from_slice(&self.trailer.clone().finish());
@@ -195,20 +209,10 @@ impl Writer {
         let mut has_streams = false;
         loop {
             let (bytes, end) = self.read_page(page).await?;
-            if let Some(first) = end.unsupported.first().filter(|_| !self.options.skips_unsupported)
-            {
-                return Err(ExportError::Unsupported(String::from_utf8_lossy(first).into_owned()));
-            }
+            let next = end.next;
             has_streams |= end.has_streams;
-            let mut chunk = Chunk { bytes, ..Chunk::default() };
-            if page.is_survey {
-                chunk.found_count = end.keys_count;
-            } else {
-                chunk.written_count = end.keys_count.saturating_sub(end.unsupported.len() as u32);
-                (chunk.tagged_count, chunk.skipped) = (end.tagged_count, end.unsupported);
-            }
-            self.send(chunk).await?;
-            match end.next {
+            self.send_end(bytes, end, page.purpose).await?;
+            match next {
                 None => return Ok(has_streams),
                 Some(next) if next > page.cursor => page.cursor = next,
                 Some(_) => return Err(ExportError::Interrupted),
@@ -216,12 +220,32 @@ impl Writer {
         }
     }
 
+    /// Passes on the last piece of a page, with its counts.
+    async fn send_end(
+        &mut self,
+        bytes: Bytes,
+        end: PageEnd,
+        purpose: Purpose,
+    ) -> Result<(), ExportError> {
+        if let Some(first) = end.unsupported.first().filter(|_| !self.options.skips_unsupported) {
+            return Err(ExportError::Unsupported(String::from_utf8_lossy(first).into_owned()));
+        }
+        let mut chunk = Chunk { bytes, ..Chunk::default() };
+        if purpose == Purpose::Survey {
+            chunk.found_count = end.keys_count;
+        } else {
+            chunk.written_count = end.keys_count.saturating_sub(end.unsupported.len() as u32);
+            (chunk.tagged_count, chunk.skipped) = (end.tagged_count, end.unsupported);
+        }
+        self.send(chunk).await
+    }
+
     /// Passes on the pieces of a page, and returns its last one. Retries unless a part of the page is in the file.
     async fn read_page(&mut self, page: PageRequest) -> Result<(Bytes, PageEnd), ExportError> {
         let (core, mut has_begun) = (Arc::clone(&self.core), false);
         let mut search = LeaderSearch::patient(&core, Instant::now() + LEADER_TIMEOUT);
         while let Ok(destination) = search.next(page.start()).await {
-            if let Some(mut reader) = PageReader::open(&core, destination, page).await? {
+            if let Some(mut reader) = PageReader::open(&core, destination, page).await {
                 while let Some(piece) = reader.next(&self.core).await {
                     if let Some(end) = piece.end {
                         return Ok((piece.bytes, end));
@@ -234,9 +258,13 @@ impl Writer {
                 return Err(ExportError::Interrupted);
             }
         }
+        Err(self.no_leader(page))
+    }
+
+    fn no_leader(&self, page: PageRequest) -> ExportError {
         let slot = page.start().slot.number();
-        let index = core.shared.database_number(Origin::AnyKey, page.database);
-        Err(ExportError::NoLeader(format!("slot {slot} of database {index}")))
+        let index = self.core.shared.database_number(Origin::AnyKey, page.database);
+        ExportError::NoLeader(format!("slot {slot} of database {index}"))
     }
 
     async fn send_bytes(&mut self, bytes: Bytes) -> Result<(), ExportError> {

@@ -31,7 +31,18 @@ layout! {
         pub(super) last: Slot,
         /// The RDB version.
         pub(super) version: u8,
-        pub(super) is_survey: bool,
+        pub(super) purpose: Purpose,
+    }
+
+    #[derive(Clone, Copy, PartialEq, Eq)]
+    pub(super) enum Purpose {
+        /// The present keys, in RDB. Only for leaders that may not know `Copy`.
+        Scan = 0,
+        /// Only the end of the page.
+        Survey = 1,
+        /// The data file of the whole partition, as in a backup. Needs
+        /// [`Feature::ExportCopies`](scatterhoard_ring::Feature::ExportCopies).
+        Copy = 2,
     }
 
     /// The response. An empty one means that the leader is still working.
@@ -41,6 +52,7 @@ layout! {
         pub(super) bytes: Bytes as Rest,
     }
 
+    #[derive(Default)]
     pub(super) struct PageEnd {
         /// The cursor of the next page.
         pub(super) next: Option<u64> as Optional,

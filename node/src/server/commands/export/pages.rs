@@ -1,4 +1,6 @@
 //! Pages of an export. The leader copies a page under its lease, and another thread encodes it as its pieces are read.
+//!
+//! The data file of a partition travels as one long page.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +13,9 @@ use scatterhoard_store::dump::export::{Cancelled, ExportPage, Pass, RdbVersion};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use super::message::{PageEnd, PageRequest, Piece, PieceRequest};
-use super::{ExportError, KEEP_ALIVE_INTERVAL, READER_TIMEOUT};
+use super::message::{PageEnd, PageRequest, Piece, PieceRequest, Purpose};
+use super::{KEEP_ALIVE_INTERVAL, READER_TIMEOUT};
+use crate::admin::backup::BackupFile;
 use crate::origin::Origin;
 use crate::partition::long_work::on_other_thread;
 use crate::peer::incoming::Reply;
@@ -46,27 +49,35 @@ impl PageReader {
         core: &ServerContext,
         destination: Destination,
         page: PageRequest,
-    ) -> Result<Option<Self>, ExportError> {
+    ) -> Option<Self> {
         match destination {
-            Destination::Local(_) => Ok(Self::open_local(core, page).await),
+            Destination::Local(_) => Self::open_local(core, page).await,
             Destination::Remote(target) => {
                 let request = PieceRequest { nonce: core.shared.rng.next_u64(), number: 0, page };
-                Ok(Some(Self::Remote(target, request)))
+                Some(Self::Remote(target, request))
             }
-            Destination::Absent => Ok(None),
+            Destination::Absent => None,
         }
     }
 
     async fn open_local(core: &ServerContext, request: PageRequest) -> Option<Self> {
         let Route::Local(partition) = core.route(request.start()) else { return None };
         let version = RdbVersion::from_number(request.version)?;
-        let pass = if request.is_survey { Pass::Survey } else { Pass::Write };
+        let (pieces, receiver) = mpsc::channel(1);
+        let pass = match request.purpose {
+            Purpose::Scan => Pass::Write,
+            Purpose::Survey => Pass::Survey,
+            Purpose::Copy => {
+                let map = core.shared.cluster_map.newest()?;
+                core.shared.spawn(send_file(BackupFile::begin(&partition, &map).await?, pieces));
+                return Some(Self::Local(receiver));
+            }
+        };
         let read = partition.read(Instant::now() + READ_TIMEOUT, |store, now| {
             let time = partition.time_of_scan(store, now);
             store.export_page(Cursor::new(request.cursor), request.last, pass, time)
         });
         let page = read.await?;
-        let (pieces, receiver) = mpsc::channel(1);
         let database = core.shared.database_number(Origin::AnyKey, request.database);
         core.shared.tasks.spawn(on_other_thread(move || {
             let _noticed_by_the_reader = encode(&page, database, version, &pieces);
@@ -90,8 +101,19 @@ impl PageReader {
     }
 }
 
+/// Sends no end if the file is interrupted.
+async fn send_file(mut file: BackupFile, pieces: mpsc::Sender<Piece>) {
+    while let Ok(bytes) = file.next_piece().await {
+        let is_last = bytes.is_none();
+        let piece = Piece { end: is_last.then(PageEnd::default), bytes: bytes.unwrap_or_default() };
+        if pieces.send(piece).await.is_err() || is_last {
+            return;
+        }
+    }
+}
+
 /// Blocks while the reader is behind.
-fn encode(
+pub(super) fn encode(
     page: &ExportPage,
     database: u8,
     version: RdbVersion,

@@ -14,7 +14,7 @@ fn messages_are_those_of_0_1_1() {
         cursor: 4,
         last,
         version: 10,
-        is_survey: true,
+        purpose: Purpose::Survey,
     };
     transcript.check_layouts("request", &[PieceRequest { nonce: 2, number: 3, page }]);
     let end = |next| PageEnd {
