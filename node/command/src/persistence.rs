@@ -18,8 +18,10 @@ pub enum SaveCommand {
 /// The options of `SHUTDOWN`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shutdown {
-    /// No option, or only those without an effect: `NOSAVE`, `NOW` and `FORCE`.
+    /// No option, or only those without an effect: `NOW` and `FORCE`.
     Stop,
+    /// `NOSAVE`: leaves the dump as it is.
+    NoSave,
     /// `SAVE`: stops only after a save.
     Save,
     /// `SAVE FORCE`: also stops if the save fails.

@@ -109,6 +109,12 @@ impl RedisFolder {
         Ok(None)
     }
 
+    /// Returns true if a file of this kind has come since the start, from another program.
+    pub(crate) fn has_unknown(&self, kind: FileKind) -> Result<bool, FileError> {
+        let (record, files) = (self.read_record()?, self.groups(&self.paths.dir, kind)?.concat());
+        Ok(self.fingerprints(&files)?.iter().any(|it| !record.roles.contains_key(it)))
+    }
+
     /// Returns true if a present or original file has the format of Valkey 9.
     pub(crate) fn is_of_valkey(&self) -> bool {
         let has_signature = |path: PathBuf| {

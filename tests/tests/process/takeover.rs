@@ -3,6 +3,7 @@
 mod restores;
 mod saves;
 mod shutdown;
+mod stops;
 
 use std::fs::{self, File};
 use std::net::SocketAddr;
@@ -83,6 +84,12 @@ impl Site {
         assert!(self.cluster.stop(0).success());
     }
 
+    fn stop_without_dump(&mut self) {
+        let mut client = Connection::open(self.addr(), TIMEOUT).expect("the node listens");
+        assert_eq!(client.call(&[b"SHUTDOWN", b"NOSAVE"]).ok(), None);
+        wait_until("the node exits", TIMEOUT, || self.cluster.exit_status(0).is_some());
+    }
+
     fn end_persistence(&self) {
         let http = self.cluster.ports(0).http().to_string();
         let output = tool::run(hoard_path(), ["persistence", "off", "--yes", "--http", &http]);
@@ -157,12 +164,35 @@ fn a_dump_is_imported_once_and_no_start_changes_it() {
     }
     assert_eq!(site.server().number("FCALL seven 0"), 7);
     site.server().run("FLUSHALL");
-    site.stop();
+    site.stop_without_dump();
     // The map alone prevents a second import.
     fs::remove_file(site.data_dir().join(RECORD)).unwrap();
     site.start();
     assert_eq!(site.server().number("DBSIZE"), 0);
     assert!(state() == before);
+}
+
+#[test]
+fn the_dump_of_a_second_shard_stops_the_start_of_its_node() {
+    let (redis, mut site) = (RedisServer::start(), Site::new("cluster-enabled yes"));
+    let first = Cluster::with_flags(1, &["--max-value", "512mb"]);
+    Server::open(redis.addr(), 0).run("SET k second");
+    dump(&redis, &site);
+    site.configure(&format!("cluster-enabled yes\nsave \"\"\njoin {}", first.ports(0).peer()));
+    site.assert_refused("may have the keys of another shard");
+
+    fs::rename(site.path("dump.rdb"), site.path("shard.rdb")).unwrap();
+    site.start();
+    let words = [
+        "import",
+        "--replace",
+        "--from",
+        &site.path("shard.rdb"),
+        "--to",
+        &site.addr().to_string(),
+    ];
+    let _copied = tool::run(hoard_path(), words).expect_success();
+    assert_eq!(site.server().run("GET k"), Value::bulk("second"));
 }
 
 #[test]

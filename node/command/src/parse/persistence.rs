@@ -49,6 +49,7 @@ fn shutdown(request: Request<'_>) -> Parsed<'_> {
         (true, _, _) => Shutdown::Abort,
         (false, true, true) => Shutdown::TrySave,
         (false, true, false) => Shutdown::Save,
+        (false, false, _) if no_save => Shutdown::NoSave,
         (false, false, _) => Shutdown::Stop,
     }))
 }

@@ -1,23 +1,18 @@
 //! `SHUTDOWN`: asks the program to stop the node, as SIGTERM does.
 //!
-//! It is meant for the stop scripts of a replaced Redis, so other machines may not send it. `NOSAVE` discards nothing: the
-//! writes were acknowledged.
+//! It is meant for the stop scripts of a replaced Redis, so other machines may not send it. `NOSAVE` only keeps the dump
+//! as it is: the writes were acknowledged, so the data folder gets them.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
-use futures_util::future::join_all;
 use scatterhoard_command::Shutdown;
 use scatterhoard_resp::Encoder;
-use tokio::time::timeout;
 use tracing::{info, warn};
 
 use super::ConnectionState;
+use super::persistence::redis_files::RedisFiles;
 use super::persistence::saves;
 use crate::admin::startup;
-
-/// Time for the writes in progress: the default `shutdown-timeout` of Redis.
-const WRITES_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Reason why the command has no effect.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +52,7 @@ impl ConnectionState {
             Shutdown::Abort if *core.stop_request.borrow() => return Err(ShutdownError::Stopping),
             Shutdown::Abort => return Err(ShutdownError::NotStopping),
             Shutdown::Stop => {}
+            Shutdown::NoSave => core.redis_files.iter().for_each(RedisFiles::keep_dump_at_stop),
             // The dump has all keys.
             _ if core.shared.settings.is_importing() => {}
             Shutdown::Save | Shutdown::TrySave => {
@@ -93,9 +89,7 @@ impl ConnectionState {
             warn!("no save before the keys are loaded");
             return false;
         }
-        let led = core.partitions.routing.load().all_led();
-        let queued = join_all(led.iter().map(|it| it.wait_for_queued_writes()));
-        if !timeout(WRITES_WAIT_MAX, queued).await.is_ok_and(|ended| !ended.contains(&false)) {
+        if !saves::wait_for_writes(core).await {
             warn!("no save: writes or scripts are still in progress");
             return false;
         }

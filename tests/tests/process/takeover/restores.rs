@@ -46,7 +46,8 @@ fn an_old_file_without_a_record_is_recorded_with_a_warning() {
     for text in ["has no record of the file", "knows the file"] {
         site.start();
         site.wait_for_log(text);
-        site.stop();
+        // A clean stop would replace the file.
+        site.cluster.kill(0);
     }
     site.restore(AOF, &commands("SET k 2"));
     site.assert_refused("was restored");

@@ -11,7 +11,7 @@ use crate::import::contents::{Server, text};
 
 impl Site {
     /// Takes over a dump in which `k` is `old`, and returns its bytes.
-    fn take_over(&mut self, name: &str) -> Vec<u8> {
+    pub(super) fn take_over(&mut self, name: &str) -> Vec<u8> {
         let redis = RedisServer::start();
         Server::open(redis.addr(), 0).run("SET k old");
         dump(&redis, self);
@@ -24,12 +24,12 @@ impl Site {
         fs::read(self.path(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
     }
 
-    fn has(&self, name: &str) -> bool {
+    pub(super) fn has(&self, name: &str) -> bool {
         fs::exists(self.path(name)).expect("the folder is readable")
     }
 
     /// The value of `k` in a Redis that loads the files.
-    fn saved_value(&self, flags: &[&str]) -> String {
+    pub(super) fn saved_value(&self, flags: &[&str]) -> String {
         let redis = RedisServer::with_flags(&[&["--dir", &self.path("")], flags].concat());
         text(&Server::open(redis.addr(), 0).run("GET k"))
     }
@@ -147,7 +147,7 @@ fn the_dump_returns_after_a_failed_first_save_and_a_restart() {
     site.server().run("BF.ADD filter a");
     assert!(site.error_of("SAVE").contains("Bloom filter"));
     site.server().run("DEL filter");
-    site.stop();
+    site.stop_without_dump();
     site.configure("save 1 1");
     site.start();
     wait_until("a new dump", TIMEOUT, || site.has("dump.rdb"));
@@ -205,6 +205,20 @@ fn without_persistence_a_node_loads_its_last_dump_until_it_has_another_member() 
 }
 
 #[test]
+fn a_tag_invalidates_its_keys_after_a_restart_from_the_dump() {
+    let mut site = Site::new("save \"\"");
+    site.start();
+    for line in ["HOARD.SET s old TAGS 1 t", "HSET h f old", "HOARD.TAG h t", "SET plain 1", "SAVE"]
+    {
+        site.server().run(line);
+    }
+    site.restart();
+    assert_eq!(site.server().number("EXISTS s h plain"), 3);
+    site.server().run("HOARD.INVALIDATE TAG t");
+    assert_eq!(site.server().number("EXISTS s h plain"), 1);
+}
+
+#[test]
 fn a_node_with_a_join_list_creates_no_empty_cluster_beside_its_only_copy() {
     let mut site = Site::new("save \"\"");
     site.start();
@@ -255,7 +269,7 @@ fn an_automatic_dump_covers_the_keys_of_the_last_command_also_after_a_restart() 
     site.start();
     site.server().run("SAVE");
     Server::open(site.addr(), 1).run("SET k in-database-1");
-    site.stop();
+    site.stop_without_dump();
     site.configure("cluster-enabled yes\nsave 1 1");
     site.start();
     site.wait_for_dump_with("in-database-1");
@@ -284,7 +298,7 @@ fn a_save_rule_replaces_the_dump_after_a_restart_and_in_a_mode_with_a_log() {
     site.start();
     site.server().run("SAVE");
     site.server().run("SET k before-stop");
-    site.stop();
+    site.stop_without_dump();
     site.configure("save 1 1");
     site.start();
     site.wait_for_dump_with("before-stop");

@@ -5,9 +5,11 @@
 //! a job that finds none fails, and a node whose files were moved away has no further work.
 //!
 //! Other jobs only copy, and rely on the `save` rules. So these also cause an export where no snapshot does: in a mode with
-//! a log, and after a restart, since a node that stops writes only its own files.
+//! a log, and after a restart, which may follow a crash. A clean [stop] replaces the files, too.
 //!
 //! Without persistence, only commands write the files. A single node then loads them at its next start, as Redis does.
+
+pub(crate) mod stop;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -32,7 +34,7 @@ use crate::server::commands::export::{Export, ExportError};
 use crate::server::context::ServerContext;
 use crate::shared::Shared;
 use crate::storage::redis_folder::{DumpFailure, FileKind, NewFile, RedisFolder, Role};
-use crate::storage::{FileError, FoundFiles};
+use crate::storage::{FileError, FoundFiles, reserve_bytes};
 
 /// Pause after the record could not be written.
 const RECORD_RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -42,10 +44,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// As for snapshots: after an automatic export, the next one waits this many times its duration.
 const PAUSE_FACTOR: u32 = 10;
-
-/// Twice the reserve below which a disk is nearly full, because its space is measured only once a second.
-const RESERVE_BYTES_MAX: u64 = 512 << 20;
-const RESERVE_DIVISOR: u64 = 5;
 
 /// The end of the last snapshot of each local replica.
 type Snapshots = BTreeMap<GroupId, Instant>;
@@ -74,6 +72,10 @@ struct State {
     has_written: bool,
     /// False if the record has no file that a start would load.
     may_have_only_copy: bool,
+    /// Set by `SHUTDOWN NOSAVE`.
+    keeps_dump_at_stop: bool,
+    /// No automatic export begins from then on.
+    is_stopping: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -126,6 +128,8 @@ impl RedisFiles {
             paused_until: shared.started,
             has_written: false,
             may_have_only_copy: true,
+            keeps_dump_at_stop: false,
+            is_stopping: false,
         };
         let folder = RedisFolder::of(&shared.config).filter(|it| it.record_path().is_some())?;
         let folder = Arc::new(Mutex::new(folder));
@@ -197,7 +201,7 @@ impl RedisFiles {
                 state.covered = snapshots;
                 return;
             }
-            if Instant::now() < state.paused_until {
+            if Instant::now() < state.paused_until || state.is_stopping {
                 return;
             }
             core.shared.dump_failure.lock().as_ref().map(|it| it.kinds.clone()).unwrap_or_default()
@@ -418,7 +422,7 @@ fn indexes(core: &ServerContext) -> Indexes {
 fn has_room(core: &ServerContext) -> bool {
     let space = core.shared.storage.as_ref().and_then(|it| it.folder.statistics().space);
     space.is_none_or(|it| {
-        let reserve_bytes = RESERVE_BYTES_MAX.min(it.total_bytes / RESERVE_DIVISOR);
-        it.free_bytes >= MemoryUsage::measure_counted(&core.control).expanded_bytes + reserve_bytes
+        it.free_bytes
+            >= MemoryUsage::measure_counted(&core.control).expanded_bytes + reserve_bytes(it)
     })
 }

@@ -14,7 +14,7 @@ use scatterhoard_command::SaveCommand;
 use scatterhoard_ring::{GroupId, NodeId, PersistenceMode};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::{DiskRequest, Response, call, mode};
@@ -27,6 +27,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A save fails if one of its nodes answers no poll for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
+
+/// Time for the writes in progress before a last save: the default `shutdown-timeout` of Redis.
+const WRITES_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Scheduled saves share their work, but each polls all nodes.
 const REQUESTED_COUNT_MAX: usize = 16;
@@ -216,6 +219,18 @@ pub(crate) async fn serve(
 pub(crate) async fn save_last(core: &Arc<ServerContext>, origin: Origin) -> bool {
     let (started, _unread) = oneshot::channel();
     run(core, origin, SaveRequest::Scheduled, started).await == Some(Ok(()))
+}
+
+/// Waits for the writes and scripts that are in progress at this node's leaders. Returns false if some have not ended.
+pub(crate) async fn wait_for_writes(core: &ServerContext) -> bool {
+    let led = core.partitions.routing.load().all_led();
+    let queued = join_all(led.iter().map(|it| it.wait_for_queued_writes()));
+    timeout(WRITES_WAIT_MAX, queued).await.is_ok_and(|ended| !ended.contains(&false))
+}
+
+/// Saves only the data files of this node, after the save in progress.
+pub(super) async fn save_data_files(core: &Arc<ServerContext>) -> Result<(), String> {
+    finish(core, core.shared.node, begin_local(core, SaveRequest::Scheduled)).await
 }
 
 /// Saves on the nodes of a port, and reports the start if it succeeds. `None`: this node is busy, and nothing has started.
