@@ -470,6 +470,7 @@ impl Node {
         Box::pin(async move {
             let started_at = Instant::now();
             uses::log_all(&self.core.partitions, timeout).await;
+            Box::pin(redis_files::stop::write_last_files(&self.core, timeout / 2)).await;
             let timeout = timeout.saturating_sub(started_at.elapsed());
             health::release_leaderships(&self.core.control, timeout.min(RELEASE_MAX));
             let _late =

@@ -481,6 +481,7 @@ pub(crate) async fn join(
         Err(CallError::Malformed(_)) => {}
         Err(error) => return Ok(Some(format!("join request to {first} failed: {error}"))),
     }
+    takeover::check_join(&core.shared.config)?;
     let request = JoinRequest { member: own_member(core) };
     let mut addr = first;
     for _ in 0..4 {
