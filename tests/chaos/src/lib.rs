@@ -11,6 +11,7 @@ pub mod collections;
 pub mod fault;
 mod filler;
 mod host_info;
+mod job_order;
 mod keyspace;
 pub mod monitor;
 pub mod net;

@@ -30,7 +30,7 @@ use crate::target::hoard::EVICTED;
 use crate::target::{NodeAddr, Target};
 use crate::testbed::{SmallDisk, Testbed, TestbedConfig};
 use crate::workload::{LastWrites, Mix, PROBE_TIMEOUTS, Workload};
-use crate::{availability, filler, report, throughput, transactions, verdict};
+use crate::{availability, filler, job_order, report, throughput, transactions, verdict};
 use nemesis::{InjectionLog, Nemesis};
 
 /// Timeout for a cluster without active faults to become fully replicated. Much longer than necessary, so
@@ -179,6 +179,7 @@ pub fn run(
         faults: injection_log.faults,
     };
     campaign.add_transactions(&injection_log.transactions);
+    injection_log.jobs.iter().for_each(|jobs| campaign.add_jobs(jobs));
     let (transactions, probe_log) = (injection_log.transactions.history, injection_log.probe_log);
     Ok(RunOutput { result: campaign, history, transactions, probe_log })
 }
@@ -391,22 +392,17 @@ fn run_clients_and_faults<'t>(
             scope.spawn(move || saves.run(addrs, begun, stop));
         }
         let keyspace = workload.keyspace(addrs);
-        let run = move || {
-            transactions::blocking::run(
-                options.seed,
-                addrs,
-                keyspace,
-                begun,
-                options.duration,
-                stop,
-            )
-        };
+        let &RunOptions { seed, duration, .. } = options;
+        let run = move || transactions::blocking::run(seed, addrs, keyspace, begun, duration, stop);
         let transactions = (!addrs.is_empty()).then(|| scope.spawn(run));
+        let jobs = move || job_order::run(seed, addrs, stop);
+        let jobs = (!addrs.is_empty()).then(|| scope.spawn(jobs));
         let log = Nemesis::new(options, kinds, testbed, monitor, workload, saves).run();
         drop(stop_guard);
         let transactions = transactions.map(|thread| thread.join().expect("clients do not panic"));
         let report = transactions.map(|it| it.finish_after(log.crashes.as_slice()));
-        InjectionLog { transactions: report.unwrap_or_default(), ..log }
+        let jobs = jobs.map(|thread| thread.join().expect("clients do not panic"));
+        InjectionLog { transactions: report.unwrap_or_default(), jobs, ..log }
     });
     if needs_saves && saves.last().is_none() {
         injection_log.add_complaint("not tested: no SAVE succeeded".to_owned());

@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::job_order::JobOrder;
 use crate::transactions::TransactionReport;
 
 /// Result of one chaos run against one cluster.
@@ -60,6 +61,13 @@ impl RunResult {
         self.verdict.undone_writes += report.undone_count;
         self.verdict.complaints.extend_from_slice(&report.complaints);
         self.other_counters.extend_from_slice(&report.counters);
+    }
+
+    /// Adds the result of the pipelined jobs to the verdict and the counters.
+    pub(crate) fn add_jobs(&mut self, jobs: &JobOrder) {
+        let untested = (jobs.checked_count == 0).then(|| "not tested: no pipelined job".to_owned());
+        self.verdict.complaints.extend(jobs.violation().or(untested));
+        self.other_counters.push(("pipelined jobs".to_owned(), jobs.checked_count));
     }
 }
 

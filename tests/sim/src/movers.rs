@@ -27,10 +27,11 @@ pub(super) struct Mover {
 impl Mover {
     /// Writes the keys, and starts the client. The caller must make them durable.
     pub(super) fn start(cluster: &mut Cluster) -> Self {
-        let pairs = String::from_iter(KEYS.map(|key| format!(" {key} {key}")));
-        let commands = format!("MSET{pairs}\nSELECT {}\nSET other 1", DATABASES[1]);
-        cluster
-            .wait_until("the keys to move exist", |it| it.send_once(1, &commands) == "OK\nOK\nOK");
+        let sets = String::from_iter(KEYS.map(|key| format!("SET {key} {key}\n")));
+        let commands = format!("{sets}SELECT {}\nSET other 1", DATABASES[1]);
+        cluster.wait_until("the keys to move exist", |it| {
+            it.send_once(1, &commands).lines().all(|it| it == "OK")
+        });
         let address = |node| SocketAddr::new(cluster.ip_of(node), Port::AnyKey.number());
         let addresses = cluster.nodes().into_iter().map(address).collect();
         let this = Self { is_paused: Rc::default() };

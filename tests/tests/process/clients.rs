@@ -92,6 +92,10 @@ fn the_any_key_port_looks_like_one_server_to_a_plain_client() {
     let cluster = Cluster::new(3);
     let mut connections: Vec<_> = cluster.any_key_addrs().into_iter().map(plain).collect();
     let pairs: Vec<_> = (0..KEYS_COUNT).map(|number| (key(number), number)).collect();
+    let error = connections[0].mset::<_, _, ()>(&pairs).unwrap_err();
+    assert!(error.to_string().contains("CONFIG SET divide-plain-multi yes"), "{error}");
+    let mut divide = redis::cmd("CONFIG");
+    divide.arg(&["SET", "divide-plain-multi", "yes"]).exec(&mut connections[0]).unwrap();
     let () = connections[0].mset(&pairs).unwrap();
     for connection in &mut connections {
         let keys: Vec<_> = (0..KEYS_COUNT).map(key).collect();

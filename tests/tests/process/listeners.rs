@@ -49,7 +49,7 @@ fn a_unix_socket_needs_the_password_but_no_tls_and_ends_with_its_node() {
         Cluster::with_flags(1, &[&flags[..], &authority.server().node_flags()].concat());
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o660);
     assert!(over_socket(&path, "GET a").starts_with("NOAUTH"));
-    assert_eq!(over_socket(&path, "-a p MSET a 1 b 2"), "OK");
+    assert_eq!(over_socket(&path, "-a p DEL a b"), "0");
     let info = over_socket(&path, "-a p CLIENT INFO");
     assert!(info.contains(&format!(" addr={path}:0 ")) && info.contains("flags=U"), "{info}");
     let settings = format!("unixsocket\n{path}\nunixsocketperm\n660");

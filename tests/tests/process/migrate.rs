@@ -61,7 +61,8 @@ fn only_keys_that_the_target_accepts_are_deleted() {
     let (redis, cluster) = (RedisServer::start(), Cluster::new(1));
     let (from, to) = (cluster.ports(0).any_key(), redis.addr());
     let (mut source, mut target) = (Server::open(from, 0), Server::open(to, 0));
-    source.run("MSET a 1 b 2");
+    source.run("SET a 1");
+    source.run("SET b 2");
     target.run("ACL SETUSER mover on >word ~* +select +restore");
     target.run("CONFIG SET requirepass secret");
     for (arguments, expected, counts) in [

@@ -11,7 +11,7 @@ fn wait_counts_all_healthy_followers_except_in_scripts_and_transactions() {
     for node in 1..=3 {
         for (commands, replies) in [
             ("SET a 1\nWAIT 2 0\nGET a", "OK\n2\n1"),
-            ("MSET a 1 b 2 c 3\nWAIT 1000 0", "OK\n2"),
+            ("SET a 1\nSET b 2\nSET c 3\nWAIT 1000 0", "OK\nOK\nOK\n2"),
             ("SET a 1\nWAIT 1 0", "OK\n1"),
             ("MULTI\nSET a 1\nWAIT 2 0\nEXEC", "OK\nQUEUED\nQUEUED\n[OK 1]"),
             ("EVAL return(redis.call('WAIT',2,0)) 1 a", "1"),

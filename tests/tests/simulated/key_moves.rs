@@ -15,9 +15,10 @@ const SECOND: Duration = Duration::from_secs(1);
 const KEYS_COUNT: usize = 40;
 
 fn fill(cluster: &mut Cluster, (from, to): (u8, u8)) {
-    let pairs = String::from_iter((0..KEYS_COUNT).map(|key| format!(" k{key} {key}")));
+    let sets = String::from_iter((0..KEYS_COUNT).map(|key| format!("\nSET k{key} {key}")));
     assert_eq!(send(cluster, (1, to), "SET other 1\nFLUSHALL"), "OK\nOK");
-    assert_eq!(send(cluster, (1, from), &format!("MSET{pairs}")), "OK");
+    let replies = send(cluster, (1, from), &format!("CLIENT INDEPENDENT ON{sets}"));
+    assert!(replies.lines().all(|it| it == "OK"), "{replies}");
     cluster.wait_stable();
 }
 

@@ -3,7 +3,7 @@
 use scatterhoard_node::ClusterVersion;
 use scatterhoard_sim::Cluster;
 
-const FILL: &str = "MSET a 1 b 2 c 3\nHSET h f 1";
+const FILL: &str = "SET a 1\nSET b 2\nSET c 3\nHSET h f 1";
 
 /// Commands with their hits and misses in Redis.
 const READS: [(&str, [u64; 2]); 9] = [
@@ -33,7 +33,7 @@ fn take_counts(cluster: &mut Cluster) -> [[u64; 2]; 3] {
 fn each_read_counts_only_at_the_node_of_its_client() {
     for builder in [Cluster::builder(3), Cluster::builder(3).near_reads()] {
         let cluster = &mut builder.partitions(3).build(8301);
-        assert_eq!(cluster.send_once(1, FILL), "OK\n1");
+        assert_eq!(cluster.send_once(1, FILL), "OK\nOK\nOK\n1");
         for (node, (commands, counts)) in (1..=3).flat_map(|node| READS.map(|it| (node, it))) {
             cluster.send_once(node, commands);
             let expected = [1, 2, 3].map(|it| if it == node { counts } else { [0, 0] });

@@ -3,6 +3,7 @@
 
 mod costs;
 mod divided;
+mod order;
 
 use std::time::Duration;
 
@@ -305,12 +306,7 @@ fn wait_is_a_fence_between_partitions() {
 fn a_write_to_several_slots_is_a_fence_between_partitions() {
     for version in VERSIONS {
         let (mut cluster, leaders) = sharded(version, AnyKeyOrder::Partition, 5442);
-        for commands in [
-            "MSET a 1 c 1\nLPUSH b 7",
-            "DEL a c\nSET b 1",
-            "SET a 1\nMSET c 1 f 1\nSET b 1",
-            "SET a 1\nMSET b 1 c 1",
-        ] {
+        for commands in ["DEL a c\nLPUSH b 7", "SET a 1\nUNLINK c f\nSET b 1"] {
             assert_eq!(overtakes_count(&mut cluster, leaders, commands), 0, "{commands}");
         }
     }

@@ -125,6 +125,7 @@ const PLANNED: &[&str] = &[
     "pipelines done on the Cluster port",
     "pipelines done on the AnyKey port",
     "pipelines done in strict order",
+    "pipelines done in the default order",
     "pipelines done with WAIT",
     "pipelines done with MSET",
     "pipelines received behind unread replies",

@@ -247,7 +247,7 @@ fn notifications_and_monitors_use_the_number() {
 fn near_reads_hit_and_see_the_writes_of_their_node() {
     let mut cluster = sharded(3, 6908);
     let reader = connect(&mut cluster, 1, 1);
-    cluster.send_command(&reader, "CLIENT NEAR ON\nMSET a 1 b 1 c 1");
+    cluster.send_command(&reader, "CLIENT NEAR ON\nSET a 1\nSET b 1\nSET c 1");
     cluster.wait_until("a read is a near hit", |it| {
         assert_eq!(it.send_command(&reader, "GET a\nGET b\nGET c"), "1\n1\n1");
         it.metric(1, "hoard_near_hits_total") > 1

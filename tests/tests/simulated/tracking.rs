@@ -75,7 +75,8 @@ fn exactly_the_tracked_keys_are_invalidated_before_the_reply_to_a_write_through_
         ("", "GET k\nCLIENT TRACKING OFF\nCLIENT TRACKING ON", "SET k 1", ""),
     ];
     for database in [0, 1] {
-        let (mut cluster, [leader, other, _]) = cluster(4000, database);
+        let (mut cluster, [leader, other, _]) =
+            with_key(Cluster::builder(3).independent_keys().build(4000), database);
         for node in [leader, other] {
             let writer = connect(&mut cluster, node, database);
             for (options, reads, writes, keys) in cases {
@@ -130,7 +131,7 @@ fn expiry_moves_and_a_full_table_invalidate_keys() {
 fn evicted_keys_are_invalidated() {
     let mut cluster = Cluster::builder(3).maxmemory(64 << 20, Policy::AllKeysLru).build(4002);
     let reader = track(&mut cluster, (1, 0), "");
-    cluster.send_command(&reader, "MSET a 1 b 1 c 1\nMGET a b c");
+    cluster.send_command(&reader, "SET a 1\nSET b 1\nSET c 1\nMGET a b c");
     assert!(cluster.limit_memory(1));
     cluster.wait_until("all are evicted", |it| it.send_command(&reader, "DBSIZE") == "0");
     cluster.wait(100 * MS);

@@ -29,6 +29,9 @@ const ROUND_TRIP: Duration = Duration::from_millis(2 * DELAY_MS as u64);
 
 const SET: &str = "SET $key $value";
 
+/// The row of a sharded database without `divide-plain-multi`.
+const DEFAULT_ORDER: &str = "three nodes, default order";
+
 /// A pipeline that repeats a group of commands, with the placeholders of [`Client`].
 struct Mix {
     title: String,
@@ -88,19 +91,19 @@ pub(super) fn times(setup: &Setup, section: &mut Section) -> anyhow::Result<()> 
     let mut client = Client::new(setup);
     let mut node = setup.launcher.hoard_node(CpuPin::Anywhere, &[])?;
     let mut cluster = setup.launcher.hoard_cluster()?;
+    let mut ordered = setup.launcher.hoard_cluster_with(&["--divide-plain-multi", "no"])?;
     let mut redis = setup.launcher.redis_with(&[])?;
-    for system in node.iter_mut().chain(&mut cluster).chain([&mut redis]) {
+    for system in node.iter_mut().chain(&mut cluster).chain(&mut ordered).chain([&mut redis]) {
         client.fill(setup, system)?;
     }
     let rows = [
         ("one node", node.as_ref(), Route::Default),
         ("one node, database 1", node.as_ref(), Route::Leader),
         ("three nodes, database 1, leader", cluster.as_ref(), Route::Leader),
-        ("three nodes, sharded", cluster.as_ref(), Route::Default),
+        ("three nodes, independent keys", cluster.as_ref(), Route::Default),
+        (DEFAULT_ORDER, ordered.as_ref(), Route::Default),
         ("Redis", Some(&redis), Route::Default),
     ];
-    let (names, routes): (Vec<_>, Vec<_>) =
-        rows.into_iter().filter_map(|(name, system, route)| Some((name, (system?, route)))).unzip();
     let (only_set, duration) = (Mix::new(100, "SET", &[SET]), setup.seconds(1) / 2);
     // The first mix finds hardly any of its keys after a few pipelines.
     let deletions = [
@@ -112,6 +115,11 @@ pub(super) fn times(setup: &Setup, section: &mut Section) -> anyhow::Result<()> 
         ),
     ];
     for mix in Mix::all(100).into_iter().chain(deletions) {
+        // Only independent keys allow it across slots.
+        let has_mset = mix.commands.iter().any(|it| it.starts_with("MSET"));
+        let rows = rows.into_iter().filter(|(name, ..)| !has_mset || *name != DEFAULT_ORDER);
+        let (names, routes): (Vec<_>, Vec<_>) =
+            rows.filter_map(|(name, system, route)| Some((name, (system?, route)))).unzip();
         let case = setup.interleave_rows(mix.title.clone(), &names, |row| {
             let (system, route) = routes[row];
             let (address, database) = route.resolve(system)?;

@@ -18,6 +18,7 @@ use crate::availability::{Disturbance, Impaired, Impairments, Voters};
 use crate::client::{Client, key_in_slot};
 use crate::fault::{Action, FaultKind, FaultTarget};
 use crate::filler;
+use crate::job_order::JobOrder;
 use crate::monitor::Monitor;
 use crate::net::switch::PacketStats;
 use crate::persistence::{Crash, Saves};
@@ -60,6 +61,7 @@ pub(super) struct InjectionLog {
     pub(super) pipelined: u64,
     pub(super) crashes: Crashes,
     pub(super) transactions: TransactionReport,
+    pub(super) jobs: Option<JobOrder>,
     /// Voters of each partition, periods in which nodes could not serve or open sockets, and network
     /// disturbances.
     pub(super) voters: Vec<Voters>,

@@ -149,6 +149,13 @@ impl ClusterBuilder {
         self
     }
 
+    /// Sets `divide-plain-multi yes`.
+    #[must_use]
+    pub fn independent_keys(mut self) -> Self {
+        self.config.divide_plain_multi = true;
+        self
+    }
+
     /// The roles that the any-key ports report. By default all are masters.
     #[must_use]
     pub fn roles(mut self, roles: Roles) -> Self {

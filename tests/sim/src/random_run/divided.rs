@@ -1,4 +1,4 @@
-//! Replacements for commands of the mixed pipelines, with `divide-plain-multi`. Each has the same effect as its command or
+//! Replacements for commands of the mixed pipelines, with keys of several slots. Each has the same effect as its command or
 //! none, so the same history checks it.
 
 use scatterhoard_chaos::resp::Value;
@@ -7,7 +7,7 @@ use scatterhoard_chaos::resp::Value;
 const CROSSING_SCRIPT: &str =
     "redis.call('APPEND',KEYS[1],ARGV[1]);return(redis.call('EXISTS','elsewhere'))";
 
-/// Returns a plain transaction for `MSET` and `MGET`, and a script for `APPEND`.
+/// Returns a script for `APPEND`, and a plain transaction for `MSET` and `MGET`, which needs `divide-plain-multi`.
 pub(super) fn replace(command: &[String]) -> Option<Vec<Vec<String>>> {
     let lines = match Vec::from_iter(command.iter().map(String::as_str))[..] {
         // No read may see the states in between.

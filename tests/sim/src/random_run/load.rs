@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use scatterhoard_ring::Slot;
 use scatterhoard_store::Policy;
 
-use super::workload::{Phase, WorkloadState};
+use super::workload::{Order, Phase, WorkloadState};
 use crate::client::Client;
 
 /// The background data of a run.
@@ -75,7 +75,7 @@ pub(super) async fn fill(mut client: Client, mut rng: StdRng, shared: WorkloadSt
             shared.active_count.set(shared.active_count.get() + 1);
             client.prefer(rng.random_range(0..3));
             let mut commands = commands(&mut rng, load, round);
-            if shared.is_strict {
+            if shared.order != Order::WithinPartitions {
                 // Each change of the partition takes a round, so the batch would time out.
                 commands.sort_by_cached_key(|words| Slot::for_key(words[1].as_bytes()).number());
             }

@@ -18,9 +18,10 @@ use scatterhoard_chaos::transactions::{Request, Transport};
 use scatterhoard_check::failure::Failure::{History, WrongReply};
 use scatterhoard_check::serializable::pipelines::{Command, Part, PipelineHistory};
 use scatterhoard_check::serializable::{Completion, Key, Step, Token, Transaction};
+use scatterhoard_node::Sharding;
 use scatterhoard_ring::Slot;
 
-use super::workload::{Phase, WorkloadState};
+use super::workload::{Order, Phase, WorkloadState};
 use super::{CLIENTS_FIRST, RandomRun, divided};
 use crate::transaction_transport::SimTransport;
 use crate::{Port, Task};
@@ -74,8 +75,10 @@ enum Item {
 struct PipelineClient {
     number: u32,
     port: Port,
-    /// True if it sends the replacements of [`divided`], too.
+    /// True if it sends the plain transactions of [`divided`], too.
     divides: bool,
+    /// True if its `MSET` with keys of several slots must be refused.
+    is_set_many_refused: bool,
     transport: SimTransport,
     rng: StdRng,
     workload: Rc<RefCell<PipelineWorkload>>,
@@ -104,6 +107,8 @@ impl RandomRun {
                 number,
                 port,
                 divides: port == Port::AnyKey && self.plan.config.divide_plain_multi,
+                is_set_many_refused: !self.plan.config.divide_plain_multi
+                    && self.plan.config.any_key_database_0 == Sharding::Sharded,
                 transport: SimTransport::new(&self.cluster, port),
                 rng: StdRng::seed_from_u64(seed ^ (u64::from(number + 1) << 48)),
                 workload: Rc::clone(&workload),
@@ -178,10 +183,15 @@ impl PipelineClient {
             }
         }
         let suffix = self.workload.borrow_mut().next_token();
-        let pairs = keys(suffix).flat_map(|key| [key.name, format!("{HEAD},")]);
-        let create = ["MSET".to_owned()].into_iter().chain(pairs).collect();
-        let Some(replies) = self.transport.exchange(&[create]).await else { return false };
-        if replies == [Value::ok()] {
+        let mut by_slot = BTreeMap::new();
+        for key in keys(suffix) {
+            let slot = Slot::for_key(key.name.as_bytes()).number();
+            let words = by_slot.entry(slot).or_insert_with(|| vec!["MSET".to_owned()]);
+            words.extend([key.name, format!("{HEAD},")]);
+        }
+        let create = Vec::from_iter(by_slot.into_values());
+        let Some(replies) = self.transport.exchange(&create).await else { return false };
+        if replies.iter().all(|it| *it == Value::ok()) {
             let mut workload = self.workload.borrow_mut();
             workload.suffix = Some(suffix);
             workload.unwritten = PAIRS.to_vec();
@@ -249,7 +259,8 @@ impl PipelineClient {
     fn draw_commands(&mut self, item: &Item) -> Vec<Vec<String>> {
         let commands = item.commands();
         let share = if matches!(item, Item::Atomic(_)) { 0.2 } else { 0.7 };
-        let is_replaced = self.divides && self.rng.random_bool(share);
+        let may_replace = self.divides || self.port == Port::AnyKey && commands[0][0] == "APPEND";
+        let is_replaced = may_replace && self.rng.random_bool(share);
         is_replaced.then(|| divided::replace(&commands[0])).flatten().unwrap_or(commands)
     }
 
@@ -277,7 +288,7 @@ impl PipelineClient {
                 self.part(Transaction { client: self.number, label, steps, invoked, outcome })
             };
             pipeline.push(Command {
-                is_fence: self.is_strict() || matches!(item, Item::Wait | Item::SetMany(_)),
+                is_fence: self.is_fence(item),
                 parts: item.split(outcome).into_iter().map(part).collect(),
             });
         }
@@ -314,6 +325,12 @@ impl PipelineClient {
             (Item::Atomic(request) | Item::GetMany(request), _) => {
                 request.parse_outcome(replies, at)
             }
+            (Item::SetMany(_), [Value::Simple(_)]) if self.is_set_many_refused => None,
+            (Item::SetMany(_), [Value::Error(text)])
+                if self.is_set_many_refused && text.starts_with("CROSSSLOT") =>
+            {
+                Some(Completion::Refused(text.clone()))
+            }
             (Item::SetMany([(key, token), _]), _) => {
                 Request::single(Step::Append(key.clone(), *token)).parse_outcome(replies, at)
             }
@@ -344,8 +361,20 @@ impl PipelineClient {
         Part { partition, transaction }
     }
 
-    fn is_strict(&self) -> bool {
-        self.shared.is_strict && self.port == Port::AnyKey
+    fn order(&self) -> Order {
+        if self.port == Port::AnyKey { self.shared.order } else { Order::WithinPartitions }
+    }
+
+    /// Returns true if a command must follow all earlier ones and precede all later ones, in any partition.
+    fn is_fence(&self, item: &Item) -> bool {
+        match (item, self.order()) {
+            (Item::Wait, _) | (_, Order::AllCommands) => true,
+            (Item::SetMany(_), _) => !self.is_set_many_refused,
+            (Item::Atomic(request), Order::AllButReads) => !request.steps.iter().all(Step::is_read),
+            (Item::Atomic(_), Order::WithinPartitions) | (Item::GetMany(_) | Item::Ping, _) => {
+                false
+            }
+        }
     }
 
     fn count_events(&self, items: &[Item], pipeline: &[Command]) {
@@ -358,7 +387,8 @@ impl PipelineClient {
         let port = format!("done on the {:?} port", self.port);
         let events = [
             (is_done, port.as_str()),
-            (is_done && self.is_strict(), "done in strict order"),
+            (is_done && self.order() == Order::AllCommands, "done in strict order"),
+            (is_done && self.order() == Order::AllButReads, "done in the default order"),
             (is_done && has("WAIT"), "done with WAIT"),
             (is_done && has("MSET"), "done with MSET"),
             (outcomes().any(|it| *it == Completion::Unknown), "with a command in doubt"),

@@ -228,7 +228,7 @@ fn draw_config(settings: &mut Settings, nodes_count: usize, load: Load) -> Confi
     // Only old data folders start at versions 2 to 5, and running clusters at that of the last release.
     let versions = [(2, 1), (3, 1), (4, 1), (5, 1), (6, 3), (ClusterVersion::LATEST.number(), 9)];
     let partitions = [(Config::PARTITIONS_AUTO, 2), (1, 1), (2, 1), (3, 1)];
-    let orders = [(AnyKeyOrder::Partition, 2), (AnyKeyOrder::Strict, 1)];
+    let orders = [(AnyKeyOrder::Auto, 4), (AnyKeyOrder::Partition, 1), (AnyKeyOrder::Strict, 1)];
     let events = if settings.one_in("notifications", 6) { "KEA" } else { "" };
     let version = ClusterVersion::new(settings.draw("version", &versions));
     // Transactions, moved keys and the clients of outages use the databases 1 and 2.

@@ -69,10 +69,18 @@ pub(super) struct WorkloadState {
     latest_key: Rc<RefCell<Bytes>>,
     collections: Rc<Collections>,
     pub(super) workloads: Workloads,
-    /// True if all commands of a connection to the any-key port are ordered.
-    pub(super) is_strict: bool,
+    pub(super) order: Order,
     /// Number of writes rejected with `OOM`.
     pub(super) oom_count: Rc<Cell<u64>>,
+}
+
+/// The order that the commands of a connection to the any-key port must keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    WithinPartitions,
+    /// Only consecutive reads have none.
+    AllButReads,
+    AllCommands,
 }
 
 impl WorkloadState {
@@ -84,7 +92,11 @@ impl WorkloadState {
             latest_key: Rc::new(RefCell::new(Bytes::from_static(APPEND_KEY.as_bytes()))),
             collections: Rc::new(Collections::new(POP_TIMEOUT_MS)),
             workloads: plan.workloads,
-            is_strict: plan.config.any_key_order == AnyKeyOrder::Strict,
+            order: match plan.config.any_key_order {
+                AnyKeyOrder::Strict => Order::AllCommands,
+                AnyKeyOrder::Auto if !plan.config.divide_plain_multi => Order::AllButReads,
+                _ => Order::WithinPartitions,
+            },
             oom_count: Rc::default(),
         }
     }

@@ -63,7 +63,7 @@ impl Request {
 
     /// Returns true if an intended difference of this command may leave different data on the two servers.
     fn may_diverge(&self) -> bool {
-        let names = "bitop lcs restore msetnx rename renamenx copy move swapdb watch eval";
+        let names = "bitop lcs restore mset msetnx rename renamenx copy move swapdb watch eval";
         names.split(' ').any(|name| self.is_command(name))
     }
 

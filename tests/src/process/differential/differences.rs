@@ -304,7 +304,7 @@ fn restore_overflow(it: &Exchange<'_>) -> Option<AfterDifference> {
 fn cross_slot(it: &Exchange<'_>) -> Option<AfterDifference> {
     const TEXT: &str = "CROSSSLOT Keys in request don't hash to the same slot. ";
     // A node splits these by slot.
-    let is_atomic = it.is_nested || !it.is_one_of("mget mset del unlink exists touch");
+    let is_atomic = it.is_nested || !it.is_one_of("mget del unlink exists touch");
     let hint = it.error_reply()?.strip_prefix(TEXT)?;
     diverged_if(is_atomic && !it.is_unsharded && hint.contains("SELECT 1"))
 }

@@ -204,7 +204,8 @@ fn a_damaged_backup_or_an_unsuitable_target_is_refused_before_any_change() {
     let mut target = open(&new, 0);
     assert_eq!(target.number("DBSIZE"), 0);
 
-    target.run("MSET key1 live other live");
+    target.run("SET key1 live");
+    target.run("SET other live");
     assert_fails(&restore(&new, &dir, &[]), "--replace");
     assert_eq!(text(&target.run("GET key1")), "live");
     let to = new.ports(0).any_key().to_string();

@@ -46,6 +46,7 @@ fn saves_and_waits_cover_all_nodes() {
     assert_eq!(server.run("CONFIG GET append*"), Value::Array(settings.to_vec()));
     server.run("CONFIG SET appendonly yes");
     assert!(error_of(addr, "CONFIG SET appendonly no").contains("hoard persistence"));
+    server.run("CONFIG SET divide-plain-multi yes");
     server.run("MSET a 1 b 1 c 1");
     assert_eq!(server.run("WAITAOF 1 2 0"), counts(1, 2));
 

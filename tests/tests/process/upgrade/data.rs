@@ -95,6 +95,8 @@ impl UsersAndMoves {
 
 /// Sends a command for several slots and an increment through each node.
 pub(super) fn use_several_slots(cluster: &Cluster) {
+    let divide = "CONFIG SET divide-plain-multi yes";
+    assert_eq!(call(cluster.any_key_addrs()[0], &[divide]), Value::ok());
     for addr in cluster.any_key_addrs() {
         let port = addr.port();
         // The bound makes a repetition harmless.

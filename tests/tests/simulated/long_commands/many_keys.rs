@@ -31,7 +31,7 @@ fn with_database(cluster: &mut Cluster) -> (usize, usize) {
 
 #[test]
 fn no_turn_processes_all_keys_of_a_command() {
-    let mut cluster = Cluster::builder(3).build(3230);
+    let mut cluster = Cluster::builder(3).independent_keys().build(3230);
     with_database(&mut cluster);
     for (database, tag) in [(0, ""), (0, "{t}"), (1, "")] {
         let keys = words(COUNT, |at| format!("{tag}k{at}"));

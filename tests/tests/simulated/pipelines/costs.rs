@@ -121,6 +121,7 @@ fn unsharded(cluster: &mut Cluster, node: usize, forwards_count: u64) -> Route {
 
 fn sharded(cluster: &mut Cluster) -> Route {
     let connection = connect(cluster, 1, 0);
+    assert_eq!(cluster.send_command(&connection, "CLIENT INDEPENDENT ON"), "OK");
     Route { connection, database: 0, prefix: "k", partitions_count: 3, forwards_count: 1 }
 }
 
@@ -148,10 +149,21 @@ fn a_pipeline_through_a_follower_takes_one_entry_and_two_round_trips() {
 }
 
 #[test]
-fn a_sharded_pipeline_takes_one_entry_in_each_partition_and_two_round_trips() {
+fn a_pipeline_of_independent_commands_takes_one_entry_in_each_partition_and_two_round_trips() {
     let (mut cluster, _) = cluster(5403, 0);
     let route = sharded(&mut cluster);
     check(&mut cluster, &route, |kind, _| !matches!(kind, Kind::Fences | Kind::ReadsAllKeys));
+}
+
+#[test]
+fn in_the_default_order_reads_share_a_round_and_so_do_the_commands_for_one_partition() {
+    let (mut cluster, _) = cluster(5405, 0);
+    let route = sharded(&mut cluster);
+    assert_eq!(cluster.send_command(&route.connection, "CLIENT INDEPENDENT OFF"), "OK");
+    check(&mut cluster, &route, |kind, _| kind == Kind::Reads);
+    cluster.wait_stable();
+    let route = Route { prefix: "{k}", partitions_count: 1, ..route };
+    check(&mut cluster, &route, |kind, _| !matches!(kind, Kind::Publishes | Kind::ReadsAllKeys));
 }
 
 #[test]

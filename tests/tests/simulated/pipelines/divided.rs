@@ -1,4 +1,4 @@
-//! `divide-plain-multi`: divided transactions, and the rollback of scripts that fail for another slot.
+//! `divide-plain-multi`: divided `MSET` and transactions; the rollback of scripts that fail for another slot.
 
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_sim::{Cluster, Port};
@@ -94,6 +94,27 @@ fn only_plain_transactions_are_divided_and_only_on_request() {
 }
 
 #[test]
+fn mset_across_slots_is_refused_without_effect_unless_it_is_divided_on_request() {
+    for count in [1, 3] {
+        let mut cluster = Cluster::builder(count).build(6912);
+        for node in 1..=count {
+            // `b` and `f` are in one partition.
+            for commands in ["MSET a 1 b 1", "MSET b 1 f 1", "CLIENT INDEPENDENT ON\nMSET a 1 b 1"]
+            {
+                let replies = cluster.send_once(node, commands);
+                assert_eq!(last(&replies), "-CROSSSLOT", "{commands}");
+                assert!(replies.ends_with("CONFIG SET divide-plain-multi yes"), "{replies}");
+            }
+            let others = "DBSIZE\nMSET a 1 {a}2 2\nSET b 3\nMGET a b\nEXISTS a b\nTOUCH a b\n\
+                          DEL a b\nUNLINK {a}2 b\nSELECT 1\nMSET a 1 b 1";
+            assert_eq!(cluster.send_once(node, others), "0\nOK\nOK\n[1 3]\n2\n2\n2\n1\nOK\nOK");
+        }
+        let (mut cluster, _) = dividing(cluster);
+        assert_eq!(cluster.send_once(count, "MSET a 1 b 2\nMGET a b"), "OK\n[1 2]");
+    }
+}
+
+#[test]
 fn no_piece_is_sent_if_a_command_is_invalid_or_forbidden() {
     let (mut cluster, _) = dividing(Cluster::builder(3).build(6902));
     let replies = cluster.send_once(1, &multi("SET a 1\nSET b 1\nEXPIRE b soon"));
@@ -185,6 +206,9 @@ fn a_divided_write_is_a_fence_and_a_divided_read_is_none() {
     for (commands, count) in [
         ("MULTI\nSET a 1\nSET c 1\nEXEC\nLPUSH b 7", 0),
         ("SET a 1\nMULTI\nSET b 1\nSET f 1\nEXEC", 0),
+        ("MSET a 1 c 1\nLPUSH b 7", 0),
+        ("SET a 1\nMSET c 1 f 1\nSET b 1", 0),
+        ("SET a 1\nMSET b 1 c 1", 0),
         ("SET a 1\nMULTI\nGET a\nGET c\nEXEC\nSET b 1", 3),
     ] {
         assert_eq!(overtakes_count(&mut cluster, leaders, commands), count, "{commands}");
@@ -220,7 +244,7 @@ const FETCH: &str =
 
 #[test]
 fn a_script_that_ends_with_the_error_for_another_slot_is_rolled_back() {
-    let (mut cluster, _) = dividing(Cluster::builder(3).build(6910));
+    let mut cluster = Cluster::builder(3).build(6910);
     let subscriber = subscribe(&mut cluster, 1, Port::AnyKey, "subscribe news");
     let library =
         format!("#!lua name=jobs\nredis.register_function('fetch',function() {FETCH} end)");
@@ -259,8 +283,6 @@ fn other_scripts_keep_their_writes() {
             .ends_with("\n0")
     };
     let mut cluster = Cluster::builder(1).build(6911);
-    assert!(pops(&mut cluster, Port::AnyKey, FETCH));
-    let (mut cluster, _) = dividing(cluster);
     assert!(pops(&mut cluster, Port::Cluster, FETCH));
     for end in [
         "return(redis.pcall('GET','b').err)",
