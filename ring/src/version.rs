@@ -126,6 +126,12 @@ pub enum Feature {
     ExportCopies,
     /// Followers report the written end of their files, for which commits wait in the mode `everysec`.
     WrittenEnds,
+    /// Requests that set the `requirepass` of another member.
+    SharedPassword,
+    /// Requests that pause the clients of another member.
+    SharedPause,
+    /// Requests for all figures of a partition in `INFO keyspace`.
+    DatabaseSizes,
 }
 
 impl Feature {
@@ -159,7 +165,11 @@ impl Feature {
             | Self::CommandTimes
             | Self::KeySamples
             | Self::LoggedUses => ClusterVersion(6),
-            Self::WrittenEnds | Self::ExportCopies => ClusterVersion(7),
+            Self::WrittenEnds
+            | Self::ExportCopies
+            | Self::SharedPassword
+            | Self::SharedPause
+            | Self::DatabaseSizes => ClusterVersion(7),
         }
     }
 
@@ -189,6 +199,9 @@ impl Feature {
             Self::ExportCopies => "an export of one instant",
             Self::LoggedUses => "the last uses of keys",
             Self::WrittenEnds => "the written end of a follower's file",
+            Self::SharedPassword => "a password for all members",
+            Self::SharedPause => "a pause of all members",
+            Self::DatabaseSizes => "the deadlines of a database",
             Self::FollowerCounts => "a wait for followers",
             Self::RowWrites => "HOARD.WRITE, or a pending update or initial value",
             Self::Sources => "the source of a recovery",
