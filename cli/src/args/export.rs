@@ -21,7 +21,8 @@ pub(crate) struct ExportArgs {
     #[arg(long, value_enum, default_value_t = ExportFormat::Portable)]
     pub(crate) format: ExportFormat,
 
-    /// Leave out and list the keys that the file cannot hold, such as Bloom filters, instead of failing
+    /// Leave out and list the keys that the file cannot hold, such as Bloom filters or a second database 0, instead of
+    /// failing
     #[arg(long)]
     pub(crate) skip_unsupported: bool,
 
