@@ -34,9 +34,13 @@ test("in development, a new function replaces the old one, and neither gets the 
     await until(async () => (await old(1)) && cache.stats().nearHits > 0);
     const current = cache.cached("f", closureOf("new"), options);
     const { loads } = cache.stats();
-    for (const id of [1, 2, 1, 2]) assert.deepEqual([await old(id), await current(id)], ["old", "new"]);
-    assert.equal(cache.stats().loads, loads + 2);
-    assert.equal(await old.invalidate(1), true);
+    for (const [result, cached] of Object.entries({ new: current, old })) {
+      for (const id of [1, 2, 1, 2]) assert.equal(await cached(id), result);
+    }
+    assert.equal(cache.stats().loads, loads + 4);
+    assert.equal(await current.invalidate(1), true);
+    const mixed = [old, current, old, current];
+    for (const id of [1, 2, 1]) assert.equal(String(await Promise.all(mixed.map((it) => it(id)))), "old,new,old,new");
     assert.equal(await other(), kept);
   }
 });

@@ -88,7 +88,7 @@ class Calls {
   private readonly keys: FunctionKeys;
   private readonly refresh?: Required<Refresh>;
   private readonly argumentsCountMax: number;
-  private readonly claim: Claim;
+  private claim: Claim;
 
   constructor(
     private readonly backend: Backend,
@@ -117,7 +117,7 @@ class Calls {
       );
       return this.loaderOf(call)();
     }
-    return this.claim.signal ? this.readUnlessReplaced(call, this.claim.signal) : this.read(call);
+    return this.claim.signal ? this.readInDevelopment(call) : this.read(call);
   }
 
   async invalidate(receiver: unknown, args: unknown[]): Promise<boolean> {
@@ -178,12 +178,15 @@ class Calls {
     return backend.read(name, near, request, refresh);
   }
 
-  private async readUnlessReplaced(call: Invocation, signal: AbortSignal): Promise<unknown> {
+  /** A call that another function interrupts by a takeover runs without the cache. */
+  private async readInDevelopment(call: Invocation): Promise<unknown> {
+    // Next.js has a copy of a module for its pages, and one for its routes. Both stay in use.
+    this.claim = this.backend.names.claim(this.name, this.original);
+    const { signal, isCleared } = this.claim;
     try {
-      const isCleared = !this.claim.isCleared || (await this.claim.isCleared);
-      if (isCleared && !signal.aborted) return await this.read(call);
+      if ((!isCleared || (await isCleared)) && !signal?.aborted) return await this.read(call);
     } catch (error) {
-      if (!signal.aborted || error !== signal.reason) throw error;
+      if (!signal?.aborted || error !== signal.reason) throw error;
     }
     return this.loaderOf(call)();
   }

@@ -2,8 +2,8 @@
  * The names of the cached functions of one cache. A name belongs to one function, because it is all that a key says
  * about the function. Equal source would prove nothing: closures may differ.
  *
- * In development, hot reloading defines functions again, while the cache may survive. The new function then takes over
- * the name: the old results are deleted, and the old function no longer uses the cache.
+ * In development, hot reloading defines functions again, while the cache may survive. The function that was defined or
+ * called last then takes over the name, after the results of the other one are deleted.
  */
 import type { Log } from "../log.js";
 
@@ -37,7 +37,8 @@ export class FunctionNames {
         `this cache has another function named ${name}; give each its own name, and call \`cached\` once for it`,
       );
     }
-    const controller = process.env.NODE_ENV === "development" ? new AbortController() : undefined;
+    const isReplaceable = old !== undefined || process.env.NODE_ENV === "development";
+    const controller = isReplaceable ? new AbortController() : undefined;
     const claim = { signal: controller?.signal, isCleared: old && this.takeOver(name, old) };
     this.owners.set(name, { original: new WeakRef(original), claim, controller });
     return claim;
