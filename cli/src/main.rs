@@ -30,7 +30,7 @@ use crate::config::redis_conf::arguments;
 use crate::config::settings::SettingsError;
 use crate::data::{backup, check, export, transfer};
 use crate::output::terminal;
-use crate::shell::{generated, variables};
+use crate::shell::{generated, passwords, variables};
 
 fn main() -> ExitCode {
     let args = Vec::from_iter(std::env::args_os());
@@ -38,6 +38,15 @@ fn main() -> ExitCode {
         Ok(command) => command,
         Err(error) => return print_usage_error(&error, &args),
     };
+    let hidden = passwords::hide_in_arguments(&args);
+    let is_node = matches!(command, Command::Node(_));
+    if let Err(error) =
+        hidden.and_then(|()| if is_node { passwords::hide_in_variables() } else { Ok(()) })
+    {
+        eprintln!(
+            "hoard: `ps` can show the passwords of this process: cannot write /proc/self/mem: {error}"
+        );
+    }
     match run(command) {
         Ok(code) => code,
         Err(error) => {

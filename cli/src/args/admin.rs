@@ -24,8 +24,8 @@ pub(crate) struct AdminArgs {
     pub(crate) user: Option<String>,
 
     /// Password of --user. Otherwise the admin token of the node (--admin-token-file) or, without one, its password
-    /// (--requirepass). Needed only for changes and for data of clients. Use a variable rather than the flag, which other
-    /// users of the machine can see
+    /// (--requirepass). Needed only for changes and for data of clients. Use a variable rather than the flag, which
+    /// `ps` shows for a moment at the start
     #[arg(long, env = "HOARD_REQUIREPASS", value_name = "PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
 

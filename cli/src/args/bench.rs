@@ -23,7 +23,7 @@ pub(crate) struct BenchArgs {
     #[arg(value_name = "SERVER", default_value = "127.0.0.1:6379")]
     pub(crate) server: String,
 
-    /// Password for AUTH. Use a variable rather than the flag, which other users of the machine can see
+    /// Password for AUTH. Use a variable rather than the flag, which `ps` shows for a moment at the start
     #[arg(long, env = "HOARD_REQUIREPASS", value_name = "PASSWORD", hide_env_values = true)]
     pub(crate) password: Option<String>,
 

@@ -13,7 +13,7 @@ use crate::units::HumanDuration;
 #[command(
     after_help = "A URL is redis://[[USER]:PASSWORD@]HOST[:PORT][/DATABASE], HOST:PORT, a port, or \
 unix://[[USER]:PASSWORD@]/PATH[?db=DATABASE]. \
-For a URL with a password, use the variable: other users of the machine can see flags.
+For a URL with a password, use the variable: `ps` shows flags for a moment at the start.
 
 rediss:// enables TLS. --tls, --cacert, --cert, --key and --sni apply only to the target.
 
