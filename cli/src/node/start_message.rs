@@ -37,7 +37,7 @@ pub(super) fn text(node: &Node, settings: &Settings) -> String {
         let command = join_command(main_port, at.peer, is_local, &own_ports(config));
         text += &format!("join another node with\n  {command}{}\n", join_flags(config));
     }
-    if is_local && !config.any_key.ip().is_loopback() {
+    if is_local && [config.listen, config.any_key].iter().any(|it| !it.ip().is_loopback()) {
         text += "for nodes on other machines, restart this one with --secret-file FILE --advertise IP\n";
     }
     text + roles_advice(config)

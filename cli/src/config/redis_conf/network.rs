@@ -1,7 +1,7 @@
 //! Directives about addresses, and the ports that a node adds to those of Redis.
 //!
-//! The added Redis port has the same protection as the original one. The peer port does not encrypt, and HTTP shows
-//! metrics without one, so both stay on loopback until the node has a secret.
+//! A firewall may know only the ports of the file. So the added ones stay on loopback, until a flag names them or the node
+//! has a secret for peers on other machines.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -178,13 +178,20 @@ impl Network {
             *addr = Some(given.unwrap_or_else(|| SocketAddr::new(ip, port)).into());
         };
         let ports = &mut settings.ports;
-        let (original, added) = redis_ports(ports, settings.is_standalone);
-        *original = Some(main.into());
-        complete(added, main.ip(), derived(port_offset(|it| it.any_key)));
         complete(&mut ports.http, inner, derived(port_offset(|it| it.http)));
         let peer =
             if self.peer_port == 0 { derived(port_offset(|it| it.peer)) } else { self.peer_port };
         complete(&mut ports.peer, inner, peer);
+        // Members and Sentinel ports send clients to the added port.
+        let is_advertised = ports.peer.is_some_and(|it| !it.socket_addr().ip().is_loopback())
+            || match settings.is_standalone {
+                true => ports.advertise_listen.is_some(),
+                false => ports.advertise_any_key.is_some() || ports.sentinel.is_some(),
+            };
+        let (original, added) = redis_ports(ports, settings.is_standalone);
+        *original = Some(main.into());
+        let ip = if is_advertised || added.is_some() { main.ip() } else { loopback_for(main.ip()) };
+        complete(added, ip, derived(port_offset(|it| it.any_key)));
     }
 
     fn add_listeners(&self, conf: &mut Directives, settings: &mut NodeSettings) {
@@ -254,7 +261,7 @@ fn guard_peer_port(conf: &mut Directives, settings: &mut NodeSettings, main: IpA
     }
     let host = ports.advertise.take();
     if !main.is_loopback() {
-        let text = "HTTP and the peer port default to loopback; for nodes on other machines, add --secret-file FILE --advertise HOST";
+        let text = "the added Redis port, HTTP and the peer port default to loopback; for nodes on other machines, add --secret-file FILE --advertise HOST";
         conf.differs(At::default(), text);
     }
     if main.is_unspecified()
@@ -265,10 +272,12 @@ fn guard_peer_port(conf: &mut Directives, settings: &mut NodeSettings, main: IpA
         conf.differs(At::default(), text);
     }
     settings.config.advertise_name = host.clone().and_then(Host::into_name);
+    let is_public = |it: &ListenAddr| !it.socket_addr().ip().is_loopback();
+    let is_like_main = |it: &ListenAddr| main.is_loopback() || is_public(it);
     for (addr, advertised) in [
-        (ports.listen, &mut ports.advertise_listen),
-        (ports.any_key, &mut ports.advertise_any_key),
-        (ports.http.filter(|it| !it.socket_addr().ip().is_loopback()), &mut ports.advertise_http),
+        (ports.listen.filter(is_like_main), &mut ports.advertise_listen),
+        (ports.any_key.filter(is_like_main), &mut ports.advertise_any_key),
+        (ports.http.filter(is_public), &mut ports.advertise_http),
     ] {
         let Some(addr) = addr.map(ListenAddr::socket_addr) else { continue };
         let local = || addr.ip().is_unspecified().then(|| loopback_for(addr.ip()).into());

@@ -73,6 +73,30 @@ fn other_machines_are_served_only_if_redis_would_serve_them() {
 }
 
 #[test]
+fn an_added_port_is_public_only_on_request() {
+    for (text, flags, expected) in [
+        ("requirepass p", &[][..], "6379"),
+        ("protected-mode no", &[("advertise", "192.0.2.1")], "6379"),
+        ("requirepass p\nbind 192.0.2.1\ncluster-enabled yes", &[], "6379"),
+        ("requirepass p\ncluster-enabled yes", &[("any-key", "7000")], "6379 7000"),
+        ("requirepass p", &[("listen", "7000"), ("any-key", "6379")], "7000 6379"),
+        (
+            "protected-mode no\nbind 192.0.2.1",
+            &[("peer", "192.0.2.1:16379"), ("protected-mode", "no")],
+            "7379 6379 16379",
+        ),
+    ] {
+        let config = translated(text, flags).settings.unwrap().config;
+        let ports = [config.listen, config.any_key, config.http, config.peer].into_iter();
+        let public = ports.filter(|it| !it.ip().is_loopback()).map(|it| it.port().to_string());
+        assert_eq!(Vec::from_iter(public).join(" "), expected, "{text} {flags:?}");
+        if config.listen.ip().is_loopback() {
+            assert_eq!((config.advertise, config.advertise_listen), (None, None), "{text}");
+        }
+    }
+}
+
+#[test]
 fn only_the_plain_port_of_redis_is_free_of_tls() {
     let config = config("bind ::1\ntls-port 16379\ntls-cert-file c\ntls-ca-cert-file a");
     let rules = Vec::from_iter(config.listeners.iter().map(|it| (it.addr.port(), it.tls)));
