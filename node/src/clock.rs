@@ -1,7 +1,7 @@
-//! Clocks: wall-clock time, which only expiry needs, and partition time, which never goes back.
+//! Clocks: wall-clock time, which only expiry needs, and partition time, which goes back only by a log entry.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -67,7 +67,7 @@ impl ReportedTime {
 
 /// Cluster time: the median of the members' clocks at the last synchronization, continued with monotonic
 /// time. So a clock that jumps or is wrong can neither expire keys early nor keep them forever, whichever
-/// node leads. Only a single member follows its clock, and only forward.
+/// node leads. Only a single member follows its clock.
 ///
 /// A new process has only its own clock, which may be wrong. It must not serve a partition before it is
 /// *synchronized*. It is synchronized by a median of enough clocks to outvote a wrong one, or by a member
@@ -80,6 +80,7 @@ pub(crate) struct SyncedClock {
     /// A cluster time, and the instant at which that millisecond began.
     sync: ArcSwapOption<(Instant, UnixMillis)>,
     synced: CancellationToken,
+    was_compared: AtomicBool,
     reported: ReportedTime,
 }
 
@@ -96,6 +97,7 @@ impl SyncedClock {
             own,
             sync: ArcSwapOption::empty(),
             synced: CancellationToken::new(),
+            was_compared: AtomicBool::new(false),
             reported: ReportedTime::default(),
         }
     }
@@ -108,6 +110,11 @@ impl SyncedClock {
     /// Returns true if the clock is synchronized.
     pub(crate) fn is_synced(&self) -> bool {
         self.synced.is_cancelled()
+    }
+
+    /// Returns true if the clocks of other nodes have had a part in the cluster time.
+    pub(crate) fn was_compared(&self) -> bool {
+        self.was_compared.load(Ordering::Relaxed)
     }
 
     /// Waits until the clock is synchronized.
@@ -127,6 +134,12 @@ impl SyncedClock {
         if Some(own.min(limit)) > self.at(now) {
             self.set_cluster_time(now.checked_sub(fraction).unwrap_or(now), own.min(limit));
         }
+    }
+
+    /// Sets the cluster time back by this step.
+    pub(crate) fn step_back(&self, now: Instant, step_ms: u64) {
+        let (tick, time) = self.last_tick(now);
+        self.set_cluster_time(tick, UnixMillis::new(time.millis().saturating_sub(step_ms)));
     }
 
     /// Sets the time of a cluster that starts from its folders, if [`Self::sync`] has too few clocks to outvote a wrong one.
@@ -163,6 +176,7 @@ impl SyncedClock {
         members_count: usize,
     ) -> Option<i64> {
         let (own, fraction) = self.own.now_with_fraction();
+        self.was_compared.fetch_or(!others.is_empty(), Ordering::Relaxed);
         let mut clocks: Vec<_> = others.iter().map(|other| other.own).chain([own]).collect();
         clocks.sort_unstable();
         let (lower, upper) = (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2]);
@@ -258,6 +272,8 @@ pub(crate) struct PartitionClock {
     at_origin: AtomicI64,
     /// The latest returned time, and the flag [`HELD`].
     latest: AtomicU64,
+    /// The latest time before any [`Self::set_back`].
+    abandoned: AtomicU64,
     reported: ReportedTime,
 }
 
@@ -267,6 +283,7 @@ impl PartitionClock {
             origin: now,
             at_origin: AtomicI64::new(0),
             latest: AtomicU64::new(0),
+            abandoned: AtomicU64::new(0),
             reported: ReportedTime::default(),
         };
         clock.start(now, start);
@@ -277,6 +294,18 @@ impl PartitionClock {
     pub(crate) fn start(&self, now: Instant, start: UnixMillis) {
         self.raise(start);
         self.set(now, UnixMillis::new(self.latest.load(Ordering::SeqCst) & !HELD));
+    }
+
+    /// Lets a held clock show an earlier time at `now`. It stays held.
+    pub(crate) fn set_back(&self, now: Instant, time: UnixMillis) {
+        self.abandoned.fetch_max(self.running_at(now).millis(), Ordering::SeqCst);
+        self.set(now, time);
+        self.latest.store(time.millis() | HELD, Ordering::SeqCst);
+    }
+
+    /// The latest time that a fencing token may contain.
+    pub(crate) fn latest_used(&self, now: Instant) -> UnixMillis {
+        self.running_at(now).max(UnixMillis::new(self.abandoned.load(Ordering::SeqCst)))
     }
 
     /// Lets [`Self::at`] return no earlier time, even while the clock is held.

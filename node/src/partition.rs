@@ -80,6 +80,8 @@ pub(crate) enum Payload {
     DeferredJob(Box<dyn Job>),
     /// The seal for this attempt to reshape the partition.
     Seal(Epoch),
+    /// The time goes back to that of the cluster.
+    StepBack,
 }
 
 /// The content of a queued write batch. It is taken exactly once: by the proposer, which claims it for an entry, or
@@ -115,8 +117,8 @@ pub(crate) struct WriteBatch {
     payload: PendingPayload,
     /// True for [`Payload::Job`], whose steps are not known yet.
     pub(crate) is_job: bool,
-    /// True for [`Payload::Seal`].
-    pub(crate) is_seal: bool,
+    /// True for [`Payload::Seal`] and [`Payload::StepBack`], which are whole entries, and overlap with no other.
+    pub(crate) is_whole_entry: bool,
     writes: Writes,
     /// Length of the steps.
     pub(crate) steps_bytes: usize,
@@ -165,7 +167,7 @@ impl WriteBatch {
         Self {
             payload,
             is_job: false,
-            is_seal: false,
+            is_whole_entry: false,
             writes: Writes::Admitted,
             steps_bytes,
             weight: 0,
@@ -400,19 +402,19 @@ impl Partition {
     ) -> PendingWrite {
         let (result_sender, result_receiver) = oneshot::channel();
         let is_job = matches!(payload, Payload::Job(_));
-        let is_seal = matches!(payload, Payload::Seal(_));
+        let is_whole_entry = matches!(payload, Payload::Seal(_) | Payload::StepBack);
         let writes = match &payload {
             Payload::Job(job) | Payload::DeferredJob(job) => job.writes(),
             Payload::Steps(_) if steps_count > 0 => Writes::Admitted,
             // Frequent entries with only the time would keep slow disks behind for ever.
             Payload::Steps(_) => Writes::Possible,
-            Payload::Seal(_) => Writes::None,
+            Payload::Seal(_) | Payload::StepBack => Writes::None,
         };
         let payload = Arc::new(Mutex::new(Some(payload)));
         let batch = WriteBatch {
             payload: Arc::clone(&payload),
             is_job,
-            is_seal,
+            is_whole_entry,
             writes,
             steps_bytes,
             weight,

@@ -126,6 +126,8 @@ pub enum Feature {
     ExportCopies,
     /// Followers report the written end of their files, for which commits wait in the mode `everysec`.
     WrittenEnds,
+    /// Entries that set the time of a partition back.
+    StepBack,
     /// Requests that set the `requirepass` of another member.
     SharedPassword,
     /// Requests that pause the clients of another member.
@@ -169,7 +171,8 @@ impl Feature {
             | Self::ExportCopies
             | Self::SharedPassword
             | Self::SharedPause
-            | Self::DatabaseSizes => ClusterVersion(7),
+            | Self::DatabaseSizes
+            | Self::StepBack => ClusterVersion(7),
         }
     }
 
@@ -197,6 +200,7 @@ impl Feature {
             Self::CommandTimes => "the time of a forwarded command",
             Self::KeySamples => "a sample of keys",
             Self::ExportCopies => "an export of one instant",
+            Self::StepBack => "a step back of the time",
             Self::LoggedUses => "the last uses of keys",
             Self::WrittenEnds => "the written end of a follower's file",
             Self::SharedPassword => "a password for all members",

@@ -7,6 +7,7 @@ mod held_back;
 mod in_flight;
 mod seal;
 mod short_replies;
+mod step_back;
 mod submission;
 
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use self::decision::{Facts, Start, State};
 use self::evaluation::Jobs;
 use self::held_back::HeldBack;
 use self::in_flight::{InFlight, release_clock};
+pub(crate) use self::step_back::propose_step_back;
 use self::submission::submit;
 use crate::partition::admission::AdmittedSteps;
 use crate::partition::context::PartitionContext;
@@ -202,7 +204,7 @@ impl Proposer<'_> {
     fn facts(&self) -> Facts {
         let Self { core, partition, pending, batches, .. } = self;
         let waiting_bytes: usize = batches.iter().chain(&self.jobs.queue).map(share_bytes).sum();
-        let has_seal = batches.iter().any(|batch| batch.is_seal);
+        let has_seal = batches.iter().any(|batch| batch.is_whole_entry);
         if has_seal {
             partition.trace_overlap(Overlap::Seal);
         }
@@ -235,8 +237,17 @@ impl Proposer<'_> {
             self.is_over_limit = false;
             return;
         };
-        if let Some(at) = self.batches.iter().position(|batch| batch.is_seal) {
-            return Box::pin(seal::log_seal(partition, self.batches.remove(at))).await;
+        if let Some(at) = self.batches.iter().position(|batch| batch.is_whole_entry) {
+            let batch = self.batches.remove(at);
+            let outcome = match batch.claim() {
+                Some(Payload::Seal(attempt)) => Box::pin(seal::log_seal(partition, attempt)).await,
+                Some(Payload::StepBack) => Box::pin(step_back::log(core, partition, term)).await,
+                Some(Payload::Steps(_) | Payload::Job(_) | Payload::DeferredJob(_)) | None => {
+                    return;
+                }
+            };
+            let _ignored = batch.result_sender.send(outcome.map(|()| Vec::new()));
+            return;
         }
         eviction::run_due_round(core);
         if partition.demands.must_wait(&partition.memory)

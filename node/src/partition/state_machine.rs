@@ -259,7 +259,8 @@ impl StateMachine for PartitionStateMachine {
     }
 
     fn breaks_snapshots(&self, payload: &[u8]) -> bool {
-        LogEntry::parse(payload).is_ok_and(|it| it.has_derivation())
+        LogEntry::parse(payload)
+            .is_ok_and(|it| it.has_derivation() || it.step_back_from().is_some())
     }
 
     fn is_making_room(&self) -> bool {

@@ -34,7 +34,7 @@ pub use compression::training::Review;
 pub use log::entry::{
     CorruptEntry, EntryVersion, LogEntry, LoggedStep, SlotPart, Steps, encode_flush, encode_header,
     encode_header_of, encode_invalidate_prefix, encode_invalidate_prefix_in, encode_invalidate_tag,
-    encode_receipt, encode_seal, encode_step, encode_write,
+    encode_receipt, encode_seal, encode_step, encode_step_back, encode_write,
 };
 pub use log::log_switch::LogSwitch;
 pub use log::receipts::{Receipt, RecordedReplies, RecordedReply, RequestId};

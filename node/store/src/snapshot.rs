@@ -394,6 +394,14 @@ impl Store {
         entry: &[u8],
     ) -> Result<(), CorruptEntry> {
         let entry = LogEntry::parse(entry)?;
+        if let Some(latest) = entry.step_back_from() {
+            // Otherwise the slots were sent after this entry, and may have later keys with earlier deadlines.
+            if index > install.newest_index {
+                self.step_back(latest.max(install.stamp), entry.timestamp());
+            }
+            install.versions.skip_to(latest);
+            install.stamp = entry.timestamp();
+        }
         let scope = install.scope_of(index, &entry);
         install.stamp = scope.stamp;
         let steps_count = self.execute_steps(scope, &entry, |_, _| {})?;

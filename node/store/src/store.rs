@@ -216,6 +216,9 @@ impl Store {
         each: impl FnMut(LoggedStep<'a>, Reply<'static>),
     ) -> Result<(), CorruptEntry> {
         let entry = LogEntry::parse(entry)?;
+        if let Some(latest) = entry.step_back_from().filter(|_| index > self.applied_index) {
+            self.step_back(latest, entry.timestamp());
+        }
         let scope = self.begin_entry(self.scope_of(index, &entry));
         let steps_count = self.execute_steps(scope, &entry, each)?;
         self.versions.advance(index, scope.version, steps_count);
@@ -358,7 +361,7 @@ impl Store {
         }
     }
 
-    /// The latest timestamp that was applied or installed. It never decreases within a log.
+    /// The latest timestamp that was applied or installed. Within a log, only a [step back](crate::encode_step_back) decreases it.
     #[must_use]
     pub fn stamp(&self) -> UnixMillis {
         self.stamp

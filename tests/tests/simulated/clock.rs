@@ -146,6 +146,59 @@ fn a_single_member_follows_a_forward_step_of_its_clock() {
 }
 
 #[test]
+fn a_single_member_follows_a_step_back_and_no_expired_key_returns() {
+    for mode in [None, Some(Always), Some(EverySecond), Some(Snapshot)] {
+        let builder = mode.into_iter().fold(Cluster::builder(1), |it, mode| it.persistence(mode));
+        let mut cluster = builder.build(38);
+        let connection = cluster.open_connection(1, Port::Cluster);
+        let writes = "SET expired v PX 10\nHSET h expired v kept v\nHPEXPIRE h 10 FIELDS 1 expired";
+        assert_eq!(cluster.send_once(1, writes), "OK\n2\n[1]");
+        let deadline = now_ms(&mut cluster, &connection) - 3_600_000;
+        cluster.wait(SECOND / 50);
+        cluster.clock(1).jump(2 * HOUR, true);
+        cluster.wait(SECOND / 2);
+        let write = format!("SET k1 v PXAT {deadline}");
+        assert_eq!(cluster.send_once(1, &format!("{write}\nSELECT 1\n{write}")), "OK\nOK\nOK");
+        let check = |cluster: &mut Cluster| {
+            let reads = "GET expired\nHKEYS h\nPEXPIRETIME k1\nSELECT 1\nGET k1";
+            let expected = format!("nil\n[kept]\n{deadline}\nOK\nv");
+            assert_eq!(cluster.send_once(1, reads), expected, "{mode:?}");
+            assert_exact(cluster);
+        };
+        check(&mut cluster);
+        if let Some(mode) = mode {
+            cluster.wait(3 * SECOND);
+            match mode {
+                Snapshot => cluster.end_processes(&[1], Outage::Stop),
+                _ => cluster.crash(1),
+            }
+            cluster.restart(1);
+            cluster.wait_stable();
+            cluster.wait(5 * SECOND);
+            check(&mut cluster);
+        }
+    }
+}
+
+#[test]
+fn a_crash_after_a_step_forward_and_back_repeats_no_token() {
+    let token = |it: &mut Cluster| it.send_once(1, "HOARD.SET k v VERSION").parse::<u64>().unwrap();
+    for mode in [Always, EverySecond, Snapshot] {
+        let mut cluster = Cluster::builder(1).persistence(mode).build(39);
+        for is_back in [false, true] {
+            cluster.clock(1).jump(HOUR, is_back);
+            cluster.wait(5 * SECOND);
+            token(&mut cluster);
+        }
+        let before = token(&mut cluster);
+        cluster.crash(1);
+        cluster.restart(1);
+        cluster.wait_stable();
+        assert!(token(&mut cluster) > before, "{Durability} in the mode {mode}");
+    }
+}
+
+#[test]
 fn a_member_that_is_cut_off_ignores_a_step_of_its_clock() {
     let mut cluster = Cluster::builder(3).build(34);
     let connection = cluster.open_connection(1, Port::Cluster);
@@ -170,7 +223,7 @@ fn tokens_and_ids_keep_increasing_after_a_step_forward_and_back() {
         for is_back in [false, true] {
             cluster.clock(1).jump(HOUR, is_back);
             cluster.wait(3 * SECOND);
-            assert_eq!(cluster.summary_of(1).contains("ahead of the clocks"), is_back);
+            assert!(!cluster.summary_of(1).contains("ahead of the clocks"));
             all.push(next(&mut cluster));
         }
         cluster.end_processes(&[1], Outage::Stop);

@@ -1,35 +1,55 @@
-//! The only member of a cluster follows a forward step of its wall clock, as after the sleep of its machine.
+//! The only member of a cluster follows a step of its wall clock, as after the sleep of its machine, or a correction.
 //!
 //! - A member that is merely cut off *must not*: other clocks may outvote its own.
 //! - An error that the clock had beside other members is no step. Otherwise their departure would expire keys early.
-//! - The new time *must* be saved before it is used. Otherwise a crash and a step back would repeat fencing tokens.
-//! - A step back is not followed, because expired keys would return.
+//! - A later time *must* be saved before it is used. Otherwise a crash and a step back would repeat fencing tokens.
+//! - A partition follows a step back by a log entry, which first removes the expired keys. Its fencing tokens stay ahead.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use scatterhoard_cluster::Ticker;
-use scatterhoard_replication::copy::FileError;
+use scatterhoard_replication::copy::{DiskPace, FileError};
+use scatterhoard_ring::Feature;
 use scatterhoard_store::UnixMillis;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
+use crate::clock::WallClock as _;
 use crate::control::context::ControlContext;
 use crate::partition::persistence::{CEILING_AHEAD, time_ceiling_ms};
+use crate::partition::proposer::propose_step_back;
 
-/// Pause after the new time could not be saved.
+/// Pause after the new time could not be saved, and the timeout of an entry.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Runs until it is dropped. It checks often, because the step shortens the TTLs that were set since.
+/// A partition that is ahead by less is only [slowed down](crate::clock::PartitionClock::correct).
+const AHEAD_MS_MAX: u64 = 1000;
+
+/// Runs until it is dropped. It checks often, because a step changes the TTLs that were set since.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
-    let mut error_ms = 0;
+    // The nodes that are about to join may have outvoted this clock. The first reading then lowers these to its error.
+    let mut lead_error_ms = if core.shared.wall.was_compared() { u64::MAX } else { 0 };
+    let mut lag_error_ms = lead_error_ms;
     loop {
         core.shared.tick(Ticker::BASE_INTERVAL).await;
-        if let Some((own, step_ms)) = forward_step(&core, &mut error_ms) {
-            match follow(&core, own).await {
+        let reading = core.shared.wall.reading(Instant::now());
+        let Some(time) = reading.cluster_time else { continue };
+        let lead_ms = reading.own.millis().saturating_sub(time.millis());
+        let lag_ms = time.millis().saturating_sub(reading.own.millis());
+        let back_ms = step_of(&core, lag_ms, &mut lag_error_ms);
+        if let Some(step_ms) = step_of(&core, lead_ms, &mut lead_error_ms) {
+            match follow(&core, time.plus(step_ms)).await {
                 Ok(()) => warn!(step_ms, "the wall clock has stepped forward; following it"),
                 Err(_logged) => sleep(RETRY_PAUSE).await,
             }
+        } else if has_only_clock(&core) && core.shared.allows(Feature::StepBack) {
+            if let Some(step_ms) = back_ms {
+                core.shared.wall.step_back(Instant::now(), step_ms);
+                warn!(step_ms, "the wall clock has stepped back; following it");
+            }
+            set_partitions_back(&core).await;
         }
     }
 }
@@ -40,21 +60,27 @@ pub(crate) fn has_only_clock(core: &ControlContext) -> bool {
     map.is_some_and(|it| it.members.keys().eq([&core.shared.node]))
 }
 
-/// The time to follow, and its distance from the cluster time. `error_ms` keeps the lead that this clock has over the time
-/// which it shared with other members.
-fn forward_step(core: &ControlContext, error_ms: &mut u64) -> Option<(UnixMillis, u64)> {
+/// The step in one direction, if this clock is that far from the cluster time. `error_ms` keeps the distance that it has
+/// from the time which it shared with other members.
+fn step_of(core: &ControlContext, distance_ms: u64, error_ms: &mut u64) -> Option<u64> {
     let map = core.shared.cluster_map.newest().filter(|_| core.shared.is_admitted())?;
     let skew_ms_max = u64::from(map.settings.clock_skew_ms_max);
-    let reading = core.shared.wall.reading(Instant::now());
-    let time = reading.cluster_time?;
-    let lead_ms = reading.own.millis().saturating_sub(time.millis());
-    if lead_ms <= skew_ms_max {
+    if distance_ms <= skew_ms_max {
         *error_ms = 0;
-    } else if lead_ms < *error_ms || !has_only_clock(core) {
-        *error_ms = lead_ms;
+    } else if distance_ms < *error_ms || !has_only_clock(core) {
+        *error_ms = distance_ms;
     }
-    let step_ms = lead_ms - *error_ms;
-    (step_ms > skew_ms_max).then_some((time.plus(step_ms), step_ms))
+    Some(distance_ms - *error_ms).filter(|&step_ms| step_ms > skew_ms_max)
+}
+
+async fn set_partitions_back(core: &ControlContext) {
+    let (now, limit) = (Instant::now(), core.shared.wall.now().plus(AHEAD_MS_MAX));
+    let routes = core.partitions.routing.load();
+    // The time would stand still while the entry waits for a disk.
+    let ahead = routes.all_local().filter(|it| {
+        it.clock.running_at(now) > limit && it.leads() && it.group.disk_pace() == DiskPace::Ready
+    });
+    join_all(Vec::from_iter(ahead.map(|it| propose_step_back(it, now + RETRY_PAUSE)))).await;
 }
 
 async fn follow(core: &ControlContext, own: UnixMillis) -> Result<(), FileError> {

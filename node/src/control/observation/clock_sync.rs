@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::{ClusterMap, NodeId};
+use scatterhoard_ring::{ClusterMap, Feature, NodeId};
 use scatterhoard_store::UnixMillis;
 use tokio::time::Instant;
 use tracing::warn;
@@ -72,7 +72,8 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         if let Some(map) = core.shared.cluster_map.newest() {
             if let Some(median_ms) = measure(&core, &map).await {
                 let allowed_ms = u64::from(map.settings.clock_skew_ms_max);
-                let will_follow = median_ms < 0 && clock_step::has_only_clock(&core);
+                let will_follow = clock_step::has_only_clock(&core)
+                    && (median_ms < 0 || core.shared.allows(Feature::StepBack));
                 let is_skewed = median_ms.unsigned_abs() > allowed_ms && !will_follow;
                 if is_skewed && !is_skew_logged {
                     warn!(

@@ -4,19 +4,19 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
+use scatterhoard_ring::Epoch;
 use scatterhoard_store::encode_seal;
 use tokio::time::Instant;
 
 use super::in_flight::{HOLD_TIME_MAX, release_clock_late};
-use crate::partition::{Partition, Payload, WriteBatch, WriteError};
+use crate::partition::{Partition, WriteError};
 
 /// Maximum pause between two checks whether the replica has stopped serving.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Logs a seal. It is acknowledged when it is committed, and this leader has neither a lease nor readiness any more:
 /// otherwise it could return old values while a child accepts writes.
-pub(super) async fn log_seal(partition: &Partition, batch: WriteBatch) {
-    let Some(Payload::Seal(attempt)) = batch.claim() else { return };
+pub(super) async fn log_seal(partition: &Partition, attempt: Epoch) -> Result<(), WriteError> {
     let outcome = async {
         let term = partition.group.leader_term().ok_or(WriteError::NotDone)?;
         let mut entry = Vec::new();
@@ -31,16 +31,15 @@ pub(super) async fn log_seal(partition: &Partition, batch: WriteBatch) {
             let _changed_or_timeout =
                 tokio::time::timeout(CHECK_INTERVAL, leadership.changed()).await;
         }
-        Ok(Vec::new())
+        Ok(())
     };
     let mut outcome = pin!(outcome);
-    let outcome = tokio::select! {
+    tokio::select! {
         biased;
         outcome = &mut outcome => outcome,
         () = tokio::time::sleep(HOLD_TIME_MAX) => {
             release_clock_late(partition, std::iter::empty());
             outcome.await
         }
-    };
-    let _ignored = batch.result_sender.send(outcome);
+    }
 }

@@ -3,6 +3,7 @@
 //! ```text
 //! entry   version u8, stamp u64, step*
 //!       | 128, stamp u64, generation u32, index u64: the seal of a reshape, with the epoch of its attempt
+//!       | 129, stamp u64, latest u64: the time goes back from the latest one that was used
 //! step    length u32 of what follows, kind u8, slot u16, fields of the kind
 //! ```
 //! Numbers are little-endian; lengths and counts inside a step are LEB128; keys and values are a length
@@ -23,8 +24,9 @@ use crate::{Receipt, Step, UnixMillis, Write};
 
 const LENGTH_BYTES: usize = 4;
 
-/// Stands in place of the version.
+/// These stand in place of the version.
 const SEAL: u8 = 128;
+const STEP_BACK: u8 = 129;
 
 /// The version of an entry. Both have the same encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +67,13 @@ pub fn encode_seal(out: &mut Vec<u8>, stamp: UnixMillis, attempt: Epoch) {
     out.push(SEAL);
     out.extend_from_slice(&stamp.millis().to_le_bytes());
     put_attempt(out, attempt);
+}
+
+/// Appends a whole entry to `out`: everything that has expired at `latest` is removed, and the time goes back to `stamp`.
+pub fn encode_step_back(out: &mut Vec<u8>, stamp: UnixMillis, latest: UnixMillis) {
+    out.push(STEP_BACK);
+    out.extend_from_slice(&stamp.millis().to_le_bytes());
+    out.extend_from_slice(&latest.millis().to_le_bytes());
 }
 
 /// Appends one step to `out`. Other steps may precede or follow it.
@@ -171,6 +180,7 @@ pub struct LogEntry<'a> {
     version: EntryVersion,
     timestamp: UnixMillis,
     seal: Option<Epoch>,
+    step_back_from: Option<UnixMillis>,
     steps: &'a [u8],
 }
 
@@ -184,7 +194,7 @@ impl<'a> LogEntry<'a> {
         let first = fields.byte()?;
         let version = match first {
             1 => EntryVersion::V1,
-            2 | SEAL => EntryVersion::V2,
+            2 | SEAL | STEP_BACK => EntryVersion::V2,
             _ => return Err(CorruptEntry("unknown version")),
         };
         let timestamp = UnixMillis::new(fields.fixed().map(u64::from_le_bytes)?);
@@ -192,7 +202,19 @@ impl<'a> LogEntry<'a> {
         if seal.is_some() && !fields.0.is_empty() {
             return Err(CorruptEntry("steps after a seal"));
         }
-        Ok(Self { version, timestamp, seal, steps: fields.0 })
+        let latest =
+            (first == STEP_BACK).then(|| fields.fixed().map(u64::from_le_bytes)).transpose()?;
+        if latest.is_some() && !fields.0.is_empty() {
+            return Err(CorruptEntry("steps after a step back of the time"));
+        }
+        let step_back_from = latest.map(UnixMillis::new);
+        Ok(Self { version, timestamp, seal, step_back_from, steps: fields.0 })
+    }
+
+    /// The latest time that was used, if this entry sets the time back.
+    #[must_use]
+    pub fn step_back_from(&self) -> Option<UnixMillis> {
+        self.step_back_from
     }
 
     /// The attempt to reshape the partition, if this entry is its seal.

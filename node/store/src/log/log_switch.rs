@@ -70,6 +70,15 @@ impl Store {
         self.stamp = time;
     }
 
+    /// Applies an entry that sets the time back. Expired keys are removed first, because they would return.
+    pub(crate) fn step_back(&mut self, latest: UnixMillis, time: UnixMillis) {
+        self.stamp = self.stamp.max(latest);
+        self.revision += 1;
+        self.skip_versions(self.stamp);
+        while !self.run_active_expiry(usize::MAX).is_done {}
+        self.set_time(time);
+    }
+
     fn continue_switch(
         &mut self,
         (slot, phase): (&mut usize, &mut SwitchPhase),
