@@ -164,13 +164,13 @@ fn run_handshake(
     let script = ScriptedPeer { rest: sent.to_vec(), piece_bytes, written: Arc::clone(&written) };
     let mut stream: BoxStream = Box::new(script);
     let peer = if selector & AS_CALLER == 0 {
-        ready(accept(&mut stream, &own, secret)).map(|(peer, _)| peer)
+        ready(accept(&mut stream, &own, secret.into())).map(|(peer, _)| peer)
     } else {
         let target = DialTarget {
             node: NodeId::new(u64::from(selector >> 4)),
             class: ConnectionClass::Bulk,
         };
-        ready(connect(&mut stream, &own, target, secret))
+        ready(connect(&mut stream, &own, target, secret.into()))
     };
     let written = std::mem::take(&mut *written.lock());
     (peer.map_err(|error| error.to_string()), written)

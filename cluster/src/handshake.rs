@@ -6,8 +6,7 @@
 //!
 //! The proofs cover all bytes of both hellos, so nobody can remove an offer of TLS. `peer_tls.rs` continues from here.
 //!
-//! A node without a secret may ask for a password instead. Only the caller proves it, so that a stranger gets no proof with
-//! which to test guesses. For such a node, the parameter `secret` is its password.
+//! A node without a secret may ask for a [password](crate::passwords) instead.
 
 use std::cmp::Ordering::{Greater, Less};
 use std::io;
@@ -18,8 +17,9 @@ use scatterhoard_wire::field::{Field, Reader, Trailing, Writer};
 use scatterhoard_wire::layout;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::auth::{Nonce, PROOF_BYTES, Proof, Role, Statement, is_proof, proof};
+use crate::auth::{Nonce, PROOF_BYTES, Role, Statement, is_proof, proof};
 use crate::foreign_port;
+use crate::passwords::Credentials;
 use crate::{BoxStream, ConnectionClass, Secret};
 
 /// Version of the handshake and the frames. Nodes of different versions do not connect, so it must stay as it is, or
@@ -34,8 +34,8 @@ const PACKET_HEADER_BYTES: usize = 8;
 const PAYLOAD_BYTES_MAX: usize = 1024;
 const REFUSAL_BYTES_MAX: usize = 512;
 const SECRETS_DIFFER: &str = "the secrets of the two nodes differ";
-const PASSWORDS_DIFFER: &str = "the passwords of the two nodes differ; with a redis.conf, nodes need the same \
-                                requirepass and users, or a --secret-file";
+const PASSWORDS_DIFFER: &str = "the passwords of the two nodes differ; the caller needs a current password of an \
+                                administrator in --requirepass or its users, or all nodes a --secret-file";
 pub(crate) const NAMES_DIFFER: &str = "the two nodes have different values of --cluster-name";
 const OTHER_CLUSTER: &str = "cluster ";
 const OLD_RELEASE: &str = "release ";
@@ -45,8 +45,11 @@ const REFUSED: u8 = 1;
 /// The bit in [`Hello::offers`] for TLS.
 pub(crate) const OFFER_TLS: u8 = 1;
 
-/// The bit in [`Hello::offers`] of a node that connects only with those that have its password.
-pub(crate) const ASKS_PASSWORD: u8 = 2;
+/// The bit in [`Hello::offers`] of a callee that needs the proof of a password. Release 0.1.5 also sets it as a caller.
+const ASKS_PASSWORD: u8 = 2;
+
+/// The bit in [`Hello::offers`] of a node without a secret that sends and takes the proofs of several passwords.
+pub(crate) const SEVERAL_PASSWORDS: u8 = 4;
 
 /// The hash of a cluster name. Unlike the name, it has a fixed size.
 pub(crate) type NameHash = [u8; 32];
@@ -91,10 +94,12 @@ impl Hello {
         self.offers.is_some_and(|offers| offers & OFFER_TLS != 0)
     }
 
-    /// Returns true if the caller proves a secret or password. Either end may ask, so that no node becomes a member that
-    /// the others cannot call.
-    fn needs_caller_proof(&self, peer: &Self) -> bool {
-        self.has_secret || [self, peer].iter().any(|it| it.offers.unwrap_or(0) & ASKS_PASSWORD != 0)
+    pub(crate) fn asks_password(&self) -> bool {
+        self.offers.is_some_and(|offers| offers & ASKS_PASSWORD != 0)
+    }
+
+    pub(crate) fn has_several_passwords(&self) -> bool {
+        self.offers.is_some_and(|offers| offers & SEVERAL_PASSWORDS != 0)
     }
 }
 
@@ -119,8 +124,9 @@ pub(crate) async fn connect(
     stream: &mut BoxStream,
     own: &Hello,
     target: DialTarget,
-    secret: Option<&Secret>,
+    credentials: Credentials<'_>,
 ) -> Result<Hello, HandshakeError> {
+    let secret = credentials.secret;
     let hello = [target.encode(), own.encode()].concat();
     write_packet(stream, &hello).await?;
 
@@ -139,7 +145,7 @@ pub(crate) async fn connect(
         return Err(HandshakeError::RefusedLocally(reason));
     }
     let statement = Statement::Handshake { hello: &hello, welcome };
-    if !is_proof(*callee_proof, secret.filter(|_| own.has_secret), Role::Callee, statement) {
+    if !is_proof(*callee_proof, secret, Role::Callee, statement) {
         withhold_proof(stream).await;
         let reasons: Vec<_> =
             [SECRETS_DIFFER].into_iter().chain(secret.and_then(Secret::warning)).collect();
@@ -149,8 +155,14 @@ pub(crate) async fn connect(
         let reason = format!("found node {}, expected {}", peer.node, target.node);
         return Err(HandshakeError::RefusedLocally(reason));
     }
-    let secret = secret.filter(|_| own.needs_caller_proof(&peer));
-    write_packet(stream, &proof(secret, Role::Caller, statement)).await?;
+    let proofs = if own.has_secret || !peer.asks_password() {
+        proof(secret, Role::Caller, statement).to_vec()
+    } else if peer.has_several_passwords() {
+        credentials.password_proofs(statement)
+    } else {
+        proof(credentials.passwords.initial.as_ref(), Role::Caller, statement).to_vec()
+    };
+    write_packet(stream, &proofs).await?;
     read_response(stream).await?;
     Ok(peer)
 }
@@ -166,9 +178,9 @@ async fn withhold_proof(stream: &mut BoxStream) {
 pub(crate) async fn accept(
     stream: &mut BoxStream,
     own: &Hello,
-    secret: Option<&Secret>,
+    credentials: Credentials<'_>,
 ) -> Result<(Hello, ConnectionClass), HandshakeError> {
-    let result = check_caller(stream, own, secret).await;
+    let result = check_caller(stream, own, &credentials).await;
     if let Err(
         HandshakeError::RefusedLocally(reason) | HandshakeError::IncompatibleMember(reason),
     ) = &result
@@ -184,8 +196,9 @@ pub(crate) async fn accept(
 async fn check_caller(
     stream: &mut BoxStream,
     own: &Hello,
-    secret: Option<&Secret>,
+    credentials: &Credentials<'_>,
 ) -> Result<(Hello, ConnectionClass), HandshakeError> {
+    let secret = credentials.secret;
     let rejected = |reason: &str| HandshakeError::RefusedLocally(reason.to_owned());
     let hello = read_packet(stream).await?;
     let incompatible = |reason: &str| match is_from_member(&hello.payload) {
@@ -209,17 +222,22 @@ async fn check_caller(
         return Err(HandshakeError::RefusedLocally(reason));
     }
 
-    let welcome = own.encode();
+    let asking = credentials.asks_password().then(|| own.offers.unwrap_or(0) | ASKS_PASSWORD);
+    let welcome = Hello { offers: asking.or(own.offers), ..own.clone() }.encode();
     let statement = Statement::Handshake { hello: &hello.payload, welcome: &welcome };
-    let callee_proof = proof(secret.filter(|_| own.has_secret), Role::Callee, statement);
+    let callee_proof = proof(secret, Role::Callee, statement);
     let packet = [&[WELCOME][..], &welcome, &callee_proof].concat();
     write_packet(stream, &packet).await?;
 
-    let caller_proof = read_packet(stream).await?;
-    let caller_proof =
-        Proof::try_from(&caller_proof.payload[..]).map_err(|_| incompatible(SECRETS_DIFFER))?;
-    let secret = secret.filter(|_| own.needs_caller_proof(&peer));
-    if !is_proof(caller_proof, secret, Role::Caller, statement) {
+    let packet = read_packet(stream).await?;
+    let is_proved = match packet.payload.as_chunks() {
+        (&[proof], []) if own.has_secret => is_proof(proof, secret, Role::Caller, statement),
+        (proofs @ [_, ..], []) if !own.has_secret => {
+            credentials.accepts(peer.node, proofs, statement)
+        }
+        _ => return Err(incompatible(SECRETS_DIFFER)),
+    };
+    if !is_proved {
         return Err(incompatible(if own.has_secret { SECRETS_DIFFER } else { PASSWORDS_DIFFER }));
     }
     write_packet(stream, &[WELCOME]).await?;
@@ -358,6 +376,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::passwords::{OldMember, PeerPasswords};
 
     fn hello_of(cluster: u128, node: u64) -> Hello {
         Hello {
@@ -383,8 +402,9 @@ mod tests {
         let (mut caller_end, mut callee_end): (BoxStream, BoxStream) =
             (Box::new(caller_end), Box::new(callee_end));
         let target = DialTarget { node: NodeId::new(target), class: ConnectionClass::Bulk };
-        let calling = async move { connect(&mut caller_end, caller.0, target, caller.1).await };
-        let accepting = async move { accept(&mut callee_end, callee.0, callee.1).await };
+        let calling =
+            async move { connect(&mut caller_end, caller.0, target, caller.1.into()).await };
+        let accepting = async move { accept(&mut callee_end, callee.0, callee.1.into()).await };
         let (a, b) = tokio::join!(calling, accepting);
         (a.map_err(|error| error.to_string()), b.map_err(|error| error.to_string()))
     }
@@ -400,7 +420,7 @@ mod tests {
             right.read_exact(&mut hello).await.unwrap();
             hello
         };
-        let (_, hello) = tokio::join!(connect(&mut left, &own, target, None), reading);
+        let (_, hello) = tokio::join!(connect(&mut left, &own, target, None.into()), reading);
         let numbers = [0, 0, 0, 0, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5];
         let golden = [
             &b"Hrdp\x00\x06\x00\x52"[..],
@@ -484,7 +504,8 @@ mod tests {
             write_packet(&mut left, &[0; PROOF_BYTES]).await.unwrap();
             read_response(&mut left).await.unwrap_err().to_string()
         };
-        let (rejection, accepted) = tokio::join!(attacker, accept(&mut right, &b, Some(&secret_a)));
+        let (rejection, accepted) =
+            tokio::join!(attacker, accept(&mut right, &b, Some(&secret_a).into()));
         assert_eq!(rejection, format!("refused: {differ}"));
         assert!(accepted.is_err());
         let (callee, caller) =
@@ -495,6 +516,62 @@ mod tests {
         let (callee, _) = connect_nodes((&a, Some(&secret_a)), 2, (&hello_of(5, 2), None)).await;
         let text = "the caller has a secret, the called node none";
         assert_eq!(callee.unwrap_err(), format!("refused: {text}"));
+    }
+
+    /// Each letter is a password, and the first is the initial one.
+    fn credentials(proved: &str, accepted: &str) -> Credentials<'static> {
+        let parse =
+            |text: &str| Vec::from_iter(text.bytes().map(|it| Secret::parse(&[it]).unwrap()));
+        let initial = parse(proved).into_iter().next();
+        let passwords = PeerPasswords { initial, proved: parse(proved), accepted: parse(accepted) };
+        Credentials { passwords: passwords.into(), ..Credentials::default() }
+    }
+
+    /// Returns true if node 2 accepts node 1. `offers` are those of the callee.
+    async fn is_accepted(caller: Credentials<'_>, offers: u8, callee: Credentials<'_>) -> bool {
+        let (left, right) = tokio::io::duplex(4096);
+        let (mut left, mut right): (BoxStream, BoxStream) = (Box::new(left), Box::new(right));
+        let target = DialTarget { node: NodeId::new(2), class: ConnectionClass::Control };
+        let (one, two) = (hello_of(5, 1), Hello { offers: Some(offers), ..hello_of(5, 2) });
+        let (called, accepted) = tokio::join!(
+            connect(&mut left, &one, target, caller),
+            accept(&mut right, &two, callee)
+        );
+        assert_eq!(called.is_ok(), accepted.is_ok());
+        accepted.is_ok()
+    }
+
+    #[tokio::test]
+    async fn a_caller_needs_one_of_the_accepted_passwords() {
+        for (proved, offers, accepted, expected) in [
+            ("", SEVERAL_PASSWORDS, "", true),
+            ("a", SEVERAL_PASSWORDS, "", true),
+            ("", SEVERAL_PASSWORDS, "a", false),
+            ("ab", SEVERAL_PASSWORDS, "cd", false),
+            ("ab", SEVERAL_PASSWORDS, "cb", true),
+            // Release 0.1.5 gets only the initial password.
+            ("ab", 0, "a", true),
+            ("ab", 0, "b", false),
+        ] {
+            let result = is_accepted(credentials(proved, ""), offers, credentials("", accepted));
+            assert_eq!(result.await, expected, "{proved} to {accepted}");
+        }
+    }
+
+    #[tokio::test]
+    async fn only_members_of_0_1_5_need_no_current_password() {
+        for (proved, (node, old_member), expected) in [
+            ("", (1, OldMember::Open), true),
+            ("", (1, OldMember::Asking), false),
+            ("a", (1, OldMember::Asking), true),
+            ("a", (3, OldMember::Open), false),
+            ("a", (3, OldMember::Asking), false),
+        ] {
+            let old_members = [(NodeId::new(node), old_member)].into();
+            let callee = Credentials { old_members, ..credentials("a", "b") };
+            let result = is_accepted(credentials(proved, ""), SEVERAL_PASSWORDS, callee);
+            assert_eq!(result.await, expected, "{proved} with {old_member:?} {node}");
+        }
     }
 
     #[tokio::test]
@@ -509,7 +586,7 @@ mod tests {
             String::from_utf8_lossy(&rejection).into_owned()
         };
         let accepting = async {
-            let accepted = accept(&mut right, &b, None).await;
+            let accepted = accept(&mut right, &b, None.into()).await;
             drop(right);
             accepted
         };
@@ -529,8 +606,8 @@ mod tests {
             let caller = Hello { has_secret: secret.is_some(), ..hello_of(cluster, 1) };
             let target = DialTarget { node: NodeId::new(0), class: ConnectionClass::Control };
             let (_, accepted) = tokio::join!(
-                connect(&mut caller_end, &caller, target, secret),
-                accept(&mut callee_end, &own, Some(&right))
+                connect(&mut caller_end, &caller, target, secret.into()),
+                accept(&mut callee_end, &own, Some(&right).into())
             );
             let error = accepted.unwrap_err();
             assert_eq!(matches!(error, HandshakeError::IncompatibleMember(_)), cluster != 0);

@@ -270,8 +270,7 @@ impl Outbound {
         }
         let target = DialTarget { node: self.key.node, class: self.key.class };
         let handshake = async {
-            let peer =
-                handshake::connect(&mut stream, &own, target, shared.secret_or_password()).await?;
+            let peer = handshake::connect(&mut stream, &own, target, shared.credentials()).await?;
             let (role, addr) = (Role::Caller, self.key.addr);
             let connection = Authenticated { stream, role, own: &own, peer: &peer, addr };
             Ok((shared.negotiate_tls(connection).await?, peer))

@@ -22,8 +22,8 @@ use crate::outbound::Outbound;
 use crate::peer_tls::Authenticated;
 use crate::registry::{LinkKey, Registry};
 use crate::{
-    BoxStream, Caller, ConnectionClass, Listener, Network, RpcError, Secret, Service, Target,
-    Ticker,
+    BoxStream, Caller, ConnectionClass, Listener, Network, PeerPasswords, RpcError, Secret,
+    Service, Target, Ticker,
 };
 
 /// Identity of this node towards its peers.
@@ -135,10 +135,15 @@ impl Peers {
         self.0.set_encryption(is_enabled);
     }
 
-    /// Sets the password for later connections of which either end requires it. It does not encrypt, and does not cover
-    /// gossip. No effect with a secret, or after the first call.
-    pub fn set_password(&self, password: Secret, is_required: bool) {
-        self.0.password.get_or_init(|| (password, is_required));
+    /// Sets the passwords for later connections. No effect with a secret.
+    pub fn set_passwords(&self, passwords: PeerPasswords) {
+        *self.0.passwords.write() = Arc::new(passwords);
+    }
+
+    /// Returns true if the node that this one has called at this address has asked for a password.
+    #[must_use]
+    pub fn has_asked_password(&self, addr: SocketAddr) -> bool {
+        self.node_at(addr).is_some_and(|node| self.0.has_asked_password(node))
     }
 
     /// Refuses later connections, and the gossip that [uses these peers](crate::TunnelConfig), of nodes with another name.
@@ -386,8 +391,7 @@ impl Peers {
     ) -> Option<(BoxStream, Hello, ConnectionClass)> {
         let own = self.0.hello();
         let handshake = async {
-            let (peer, class) =
-                handshake::accept(&mut stream, &own, self.0.secret_or_password()).await?;
+            let (peer, class) = handshake::accept(&mut stream, &own, self.0.credentials()).await?;
             let connection =
                 Authenticated { stream, role: Role::Callee, own: &own, peer: &peer, addr };
             Ok((self.0.negotiate_tls(connection).await?, peer, class))

@@ -1,6 +1,6 @@
 //! State that all connections of a node share: its identity, the open connections, and their tasks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -16,9 +16,10 @@ use tracing::{debug, warn};
 
 use crate::auth::Role;
 use crate::connection::{CloseReason, KeepAlive, PING_TICKS, UNRESPONSIVE_TICKS};
-use crate::handshake::{ASKS_PASSWORD, HandshakeError, Hello, NameHash, OFFER_TLS};
+use crate::handshake::{HandshakeError, Hello, NameHash, OFFER_TLS, SEVERAL_PASSWORDS};
 use crate::log_limiter::LogLimiter;
 use crate::outbound::Outbound;
+use crate::passwords::{Credentials, OldMember, PeerPasswords};
 use crate::peer_tls::{Authenticated, PeerTls};
 use crate::tasks::Tasks;
 use crate::{
@@ -45,8 +46,7 @@ pub(crate) struct Registry {
     pub(crate) net: Arc<dyn Network>,
     pub(crate) limits: PeerLimits,
     secret: Option<Secret>,
-    /// The password, and whether this node asks for it.
-    pub(crate) password: OnceLock<(Secret, bool)>,
+    pub(crate) passwords: RwLock<Arc<PeerPasswords>>,
     pub(crate) cluster_name: OnceLock<NameHash>,
     /// `None` without a secret, and in a program without TLS.
     tls: Option<PeerTls>,
@@ -89,6 +89,8 @@ struct ConnectedPeer {
     node: NodeId,
     ip: IpAddr,
     cluster: ClusterId,
+    asks_password: bool,
+    has_several_passwords: bool,
     keep_alive: Arc<KeepAlive>,
 }
 
@@ -112,7 +114,7 @@ impl Registry {
             offers_tls: AtomicBool::new(tls.is_some()),
             tls,
             secret: identity.secret,
-            password: OnceLock::new(),
+            passwords: RwLock::default(),
             cluster_name: OnceLock::new(),
             log_limiter: LogLimiter::default(),
             shutdown,
@@ -143,9 +145,9 @@ impl Registry {
     pub(crate) fn hello(&self) -> Hello {
         let (cluster, timers) = self.cluster_and_timers.read().clone();
         let count = self.nonces_count.fetch_add(1, Ordering::Relaxed);
-        let offers = match (&self.secret, self.password.get()) {
-            (None, Some((_, true))) => Some(ASKS_PASSWORD),
-            _ => self.offers_tls.load(Ordering::Relaxed).then_some(OFFER_TLS),
+        let offers = match self.secret {
+            Some(_) => self.offers_tls.load(Ordering::Relaxed).then_some(OFFER_TLS),
+            None => Some(SEVERAL_PASSWORDS),
         };
         let cluster_name = self.cluster_name.get().copied();
         Hello {
@@ -161,8 +163,35 @@ impl Registry {
         }
     }
 
-    pub(crate) fn secret_or_password(&self) -> Option<&Secret> {
-        self.secret.as_ref().or_else(|| self.password.get().map(|it| &it.0))
+    pub(crate) fn credentials(&self) -> Credentials<'_> {
+        let passwords = Arc::clone(&self.passwords.read());
+        let mut credentials = Credentials { passwords, ..self.secret.as_ref().into() };
+        if credentials.asks_password() {
+            credentials.old_members = self.old_members();
+        }
+        credentials
+    }
+
+    /// A member has named its cluster, or this node calls it by its id. Others were only found at an address.
+    fn old_members(&self) -> BTreeMap<NodeId, OldMember> {
+        let named = BTreeSet::from_iter(self.outbound.read().keys().map(|it| it.node));
+        let is_old_member = |it: &&ConnectedPeer| {
+            matches!(it.role, Role::Caller)
+                && !it.has_several_passwords
+                && (it.cluster.number() != 0 || named.contains(&it.node))
+        };
+        let kind =
+            |it: &ConnectedPeer| if it.asks_password { OldMember::Asking } else { OldMember::Open };
+        self.connections
+            .lock()
+            .values()
+            .filter(is_old_member)
+            .map(|it| (it.node, kind(it)))
+            .collect()
+    }
+
+    pub(crate) fn has_asked_password(&self, node: NodeId) -> bool {
+        self.connections.lock().values().any(|it| it.node == node && it.asks_password)
     }
 
     pub(crate) fn set_encryption(&self, is_enabled: bool) {
@@ -263,12 +292,20 @@ impl Registry {
     pub(crate) fn add_connection(
         &self,
         role: Role,
-        &Hello { node, cluster, .. }: &Hello,
+        hello @ &Hello { node, cluster, .. }: &Hello,
         addr: SocketAddr,
         keep_alive: Arc<KeepAlive>,
     ) -> u64 {
         let number = self.connections_count.fetch_add(1, Ordering::Relaxed) + 1;
-        let peer = ConnectedPeer { role, node, ip: addr.ip().to_canonical(), cluster, keep_alive };
+        let peer = ConnectedPeer {
+            role,
+            node,
+            ip: addr.ip().to_canonical(),
+            cluster,
+            asks_password: hello.asks_password(),
+            has_several_passwords: hello.has_several_passwords(),
+            keep_alive,
+        };
         self.connections.lock().insert(number, peer);
         if matches!(role, Role::Caller) {
             // The handshake was an answer.

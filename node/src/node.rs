@@ -223,7 +223,8 @@ impl Node {
             config.cluster_name.iter().for_each(|name| peers.set_cluster_name(name));
             let (maps, settings) =
                 (ClusterMapWatch::default(), Arc::new(RuntimeConfig::new(&config)));
-            let users = Users::new(&config, maps.clone()).map_err(StartError::Refused)?;
+            let users =
+                Users::new(&config, maps.clone(), peers.clone()).map_err(StartError::Refused)?;
             let groups =
                 MultiRaft::new(peers.clone(), address_resolver(maps.clone()), shutdown.clone());
             runtimes.insert(0, Handle::current());

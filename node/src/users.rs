@@ -3,13 +3,14 @@
 //! Before its first map, a node has only a provisional default user. A named user may have been deleted meanwhile, so
 //! `--acl-file` cannot stand in for the map.
 //!
-//! The lines of [`Config::users`] stand in for the users with which the cluster was created, until a command changes those.
-//! The edits that the [`record`] of a redis.conf shows apply on top of each map, until the cluster has them.
+//! The lines of [`Config::users`] or `--acl-file` stand in for the users with which the cluster was created, until those
+//! change. The edits that the [`record`] of the settings shows apply on top of each map, until the cluster has them.
 
 mod default_user;
 mod disabled;
 mod log;
 mod passwords;
+mod peer_access;
 mod record;
 
 use std::io::Read as _;
@@ -18,7 +19,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use scatterhoard_cluster::Secret;
+use scatterhoard_cluster::Peers;
 use scatterhoard_command::acl::{PasswordHash, Passwords, User, UserTable};
 use scatterhoard_replication::ClusterMapWatch;
 use scatterhoard_ring::{ClusterMap, Epoch, UserRules};
@@ -28,8 +29,9 @@ use tracing::warn;
 use self::default_user::{Access, Changed, Decision, Edit, Facts};
 use self::disabled::without_commands;
 pub(crate) use self::log::{Context, DenialLog, Denied};
+use self::peer_access::PeerAccess;
 use self::record::{ConfFile, Edits};
-pub(crate) use self::record::{Record, RecordedSettings};
+pub(crate) use self::record::{Record, RecordedSettings, was_mode_changed};
 use crate::config::Config;
 
 /// Time that a named user waits for the first map of a node.
@@ -47,22 +49,24 @@ pub(crate) struct Users {
     /// True if protected mode forbids a default user without a password.
     pub(crate) is_protected: bool,
     pub(crate) log: DenialLog,
-    /// The password for peers that have a redis.conf and no secret.
-    pub(crate) peer_password: Option<Secret>,
     /// For `ACL LOAD` with a redis.conf.
     pub(crate) line_reader: OnceLock<LineReader>,
     /// Permits one task to commit the edits, or to load the file.
     pub(crate) file_lock: Semaphore,
     /// Permits one task to write the record.
     pub(crate) record_lock: Arc<Semaphore>,
-    /// The default user of a redis.conf.
-    file_default: Option<Access>,
-    /// The default user of [`Config::users`], if `seed` comes from there.
+    /// The default user in the settings.
+    file_default: Access,
+    /// True with a redis.conf or `--acl-file`.
+    has_file: bool,
+    replaces_redis: bool,
+    /// The default user of [`Config::users`] or `--acl-file`, if `seed` comes from there.
     lines_default: Option<Access>,
     /// Never locked while `state` is.
     file: Mutex<FileState>,
     disabled_commands: Vec<String>,
     maps: ClusterMapWatch,
+    peers: Peers,
     state: RwLock<State>,
 }
 
@@ -71,7 +75,7 @@ struct FileState {
     content: ConfFile,
     /// Those of earlier processes, the preferred one first. After the first map, only those of its cluster.
     records: Vec<Record>,
-    /// That of this process. `None` before the first map, and without a redis.conf.
+    /// That of this process. `None` before the first map.
     record: Option<Record>,
     /// The one that the next start would read.
     saved: Option<Record>,
@@ -122,6 +126,7 @@ struct State {
     shared_default: Arc<User>,
     /// With the passwords that the default user has at this node.
     table: Arc<UserTable>,
+    peer_access: PeerAccess,
 }
 
 /// The effect of a map on the existing connections.
@@ -135,7 +140,11 @@ pub(crate) enum Adoption {
 
 impl Users {
     /// Reads `--acl-file`. The error names the file and the cause.
-    pub(crate) fn new(config: &Config, maps: ClusterMapWatch) -> Result<Self, String> {
+    pub(crate) fn new(
+        config: &Config,
+        maps: ClusterMapWatch,
+        peers: Peers,
+    ) -> Result<Self, String> {
         let requirepass = hash_of(config.requirepass.as_deref().unwrap_or_default().as_bytes());
         let has_lines = !config.users.is_empty();
         let file = match config.acl_file.as_deref().filter(|_| !has_lines) {
@@ -143,6 +152,7 @@ impl Users {
             None => parse_lines(&config.users, requirepass)?,
         };
         let explicit = passwords::with_requirepass(&file, requirepass);
+        let peer_access = PeerAccess::new(file.clone(), requirepass);
         let disabled_commands = disabled::with_substitutes(&config.disabled_commands);
         disabled::check(&disabled_commands)?;
         // Nodes that join refuse these commands, too. But without ACL, nobody could ever allow them again.
@@ -155,23 +165,31 @@ impl Users {
             encoded: file.encode().map_err(|error| error.to_string())?,
         };
         let shared_default = Arc::clone(file.default_user());
-        let state =
-            RwLock::new(State { epoch: None, requirepass, shared_default, table: Arc::default() });
+        let state = RwLock::new(State {
+            epoch: None,
+            requirepass,
+            shared_default,
+            table: Arc::default(),
+            peer_access,
+        });
         let is_protected =
             config.protected_mode && config.client_address_beyond_loopback().is_some();
         let users = Self {
             seed,
             is_protected,
             log: DenialLog::default(),
-            peer_password: passwords::for_peers(&explicit),
             line_reader: OnceLock::new(),
             file_lock: Semaphore::new(1),
             record_lock: Arc::new(Semaphore::new(1)),
-            file_default: config.replaces_redis.then(|| Access::of(explicit.default_user())),
-            lines_default: has_lines.then(|| Access::of(file.default_user())),
+            file_default: Access::of(explicit.default_user()),
+            has_file: config.replaces_redis || config.acl_file.is_some(),
+            replaces_redis: config.replaces_redis,
+            lines_default: (has_lines || config.acl_file.is_some())
+                .then(|| Access::of(file.default_user())),
             file: Mutex::new(FileState::new(content)),
             disabled_commands,
             maps,
+            peers,
             state,
         };
         users.update(|_| {});
@@ -185,7 +203,7 @@ impl Users {
         Ok(users)
     }
 
-    /// The users of [`Config::users`], if it has any.
+    /// The users of [`Config::users`], if it has any, or of `--acl-file`.
     fn of_lines(&self) -> Option<UserTable> {
         self.lines_default.is_some().then(|| UserTable::decode(&self.seed.encoded))
     }
@@ -210,7 +228,9 @@ impl Users {
         let mut table = self.of_lines().filter(|_| is_seed).unwrap_or(stored);
         let edit = edits.and_then(|edits| {
             edits.apply(&mut table);
-            edits.of_default(&cluster.passwords, !is_seed && map.members.len() > 1)
+            // Only a redis.conf says that a node has no password. A flag may be removed because a command has replaced it.
+            let may_be_rotated = !is_seed && (map.members.len() > 1 || !self.replaces_redis);
+            edits.of_default(&cluster.passwords, may_be_rotated)
         });
         let changed = if is_seed { Changed::Never } else { changed };
         let decision = self.decide(&cluster, changed, edit, self.requirepass());
@@ -229,7 +249,8 @@ impl Users {
             cluster,
             changed,
             lines: self.lines_default.as_ref(),
-            file: self.file_default.as_ref(),
+            file: &self.file_default,
+            has_file: self.has_file,
             edit,
             has_requirepass: requirepass.is_some(),
             is_protected: self.is_protected,
@@ -238,15 +259,50 @@ impl Users {
 
     /// Takes the records of earlier processes, the preferred one first. Must precede the first map.
     pub(crate) fn set_records(&self, records: Vec<Record>) {
+        if let Some(key) = records.first().and_then(|it| it.member_key.clone()) {
+            self.set_member_key(key, true);
+        }
         self.file.lock().records = records;
     }
 
-    /// The settings of the redis.conf when this node last applied it. `None` without a record. Needs a map.
+    /// Admits the members of a cluster that this node is about to join.
+    pub(crate) fn expect_members_of(&self, map: &ClusterMap) {
+        self.set_member_key(record::member_key(map.settings.hash_seed), true);
+    }
+
+    fn set_member_key(&self, key: String, is_accepted: bool) {
+        let mut state = self.state.write();
+        if state.peer_access.set_member_key(key, is_accepted) {
+            self.publish_peer_passwords(&state);
+        }
+    }
+
+    fn publish_peer_passwords(&self, state: &State) {
+        let users = state.epoch.map(|_| &*state.table);
+        self.peers.set_passwords(state.peer_access.passwords(users, state.requirepass));
+    }
+
+    /// Returns true if this node would need no password as a member of this cluster.
+    pub(crate) fn would_be_open_in(&self, map: &ClusterMap) -> bool {
+        let (mut table, requirepass) =
+            (self.derive(map, Changed::BeforeStart, None), self.requirepass());
+        let shared = Access::of(table.default_user());
+        let local = self.decide(&shared, Changed::SinceStart, None, requirepass).local;
+        table.insert(local.given_to(table.default_user()));
+        peer_access::accepted_by(&table, requirepass).is_empty()
+    }
+
+    /// The settings of this node when it last applied them. `None` without a record. Needs a map.
     pub(crate) fn earlier_settings(&self) -> Option<RecordedSettings> {
         self.file.lock().records.first().map(|it| it.settings)
     }
 
-    /// The record of the redis.conf, with the users that `ACL LOAD` is about to apply.
+    /// The same with a redis.conf, whose edits also change the settings that flags give only a new cluster or one node.
+    pub(crate) fn earlier_redis_conf(&self) -> Option<RecordedSettings> {
+        self.earlier_settings().filter(|_| self.replaces_redis)
+    }
+
+    /// The record of the settings, with the users that `ACL LOAD` is about to apply.
     pub(crate) fn record(&self, loading: Option<&UserTable>) -> Option<Record> {
         self.file.lock().record_with(loading)
     }
@@ -281,9 +337,9 @@ impl Users {
         let mut file = self.file.lock();
         (file.edits, file.start_epoch, file.is_stale) = (None, self.epoch(), true);
         file.confirm_users();
-        if self.file_default.as_ref().is_some_and(Access::is_open) && !self.is_open() {
+        if self.file_default.is_open() && !self.is_open() {
             warn!(
-                "the configuration file has no password, but the user default keeps that of the cluster; see ACL LIST"
+                "the settings of this node have no password, but the user default keeps that of the cluster; see ACL LIST"
             );
         }
     }
@@ -293,7 +349,7 @@ impl Users {
     pub(crate) fn to_load(&self, loaded: &UserTable) -> Option<UserTable> {
         let loses_password = loaded.default_user().passwords == Passwords::OF_NODE
             && self.requirepass().is_none()
-            && self.file_default.is_some()
+            && self.has_file
             && self
                 .lines_default
                 .as_ref()
@@ -315,12 +371,10 @@ impl Users {
         if file.start_epoch.is_none() {
             let (seed, start) = (map.settings.hash_seed, map.users.epoch);
             file.start_epoch = Some(start);
-            file.records.retain(|it| it.belongs_to(seed));
+            file.records.retain(|it| it.belongs_to(seed) && it.has_kind_of(&file.content));
             file.hash_seed = seed;
             file.saved = file.records.first().cloned();
-            if self.file_default.is_some() {
-                file.record = Some(Record::at_start(&file.content, file.saved.as_ref(), map));
-            }
+            file.record = Some(Record::at_start(&file.content, file.saved.as_ref(), map));
             match &file.saved {
                 Some(earlier) => {
                     file.edits = Edits::find(&file.content, earlier, seed, seed ^ map.epoch.index)
@@ -332,7 +386,7 @@ impl Users {
 
     fn warn_if_lines_differ(&self, rules: &UserRules) {
         let Some(own) = self.of_lines() else {
-            if self.file_default.is_some() && rules.encoded != self.seed.encoded {
+            if self.replaces_redis && rules.encoded != self.seed.encoded {
                 warn!(
                     "the configuration file has no users, so those of the cluster apply; see ACL LIST"
                 );
@@ -354,6 +408,10 @@ impl Users {
     /// Takes the users of a new map.
     pub(crate) fn adopt(&self, map: &ClusterMap) -> Adoption {
         self.compare_file(map);
+        let had_others =
+            self.epoch().is_some() && self.state.read().peer_access.accepts_member_key();
+        let has_others = map.members.len() + map.removed_members.len() > 1;
+        self.set_member_key(record::member_key(map.settings.hash_seed), had_others || has_others);
         let is_stale = std::mem::take(&mut self.file.lock().is_stale);
         if !is_stale && self.epoch() == Some(map.users.epoch) {
             return Adoption::Unchanged;
@@ -383,6 +441,7 @@ impl Users {
         let mut table = UserTable::clone(&state.table);
         table.insert(decision.local.given_to(&state.shared_default));
         state.table = Arc::new(without_commands(table, &self.disabled_commands));
+        self.publish_peer_passwords(&state);
     }
 
     /// The commands that nobody may run at this node, in lower case.

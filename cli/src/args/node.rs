@@ -145,8 +145,9 @@ impl Layer {
                 flag.set(&mut settings, value).map_err(|error| format!("--{name}: {error}"))?;
             }
         }
+        let mode = if settings.is_standalone { Sharding::Unsharded } else { Sharding::Sharded };
+        settings.config.ports_mode = (!self.has("any-key")).then_some(mode);
         if self.has("standalone") && !self.has("any-key-database-0") {
-            let mode = if settings.is_standalone { Sharding::Unsharded } else { Sharding::Sharded };
             settings.config.set("any-key-database-0", mode.name())?;
         }
         if settings.config.sharded_database.is_some() && !self.has("divide-plain-multi") {

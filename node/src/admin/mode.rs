@@ -1,13 +1,11 @@
 //! The mode of a cluster, standalone or sharded, and the members that were started for the other one.
 //!
-//! `--standalone` only changes defaults, so it shows in the ports of a member. That needs no message, and covers earlier
-//! releases. A member with two chosen Redis ports has no mode.
+//! Such a node is [refused](ports_mode), unless it has chosen its ports or runs an earlier release.
 
 use scatterhoard_api::DatabaseSettings;
 use scatterhoard_ring::{ClusterMap, Database, Member, Sharding};
 
-/// Distance from the main Redis port to the one that a node derives from it.
-const PORT_OFFSET: i32 = 1000;
+use crate::control::admission::membership::ports_mode;
 
 pub(super) fn is_standalone(map: &ClusterMap) -> bool {
     map.settings.any_key_database_0 == Sharding::Unsharded
@@ -23,13 +21,12 @@ pub(super) fn database_settings(map: &ClusterMap) -> DatabaseSettings {
 
 /// A warning if some members have the cluster port as their main port, and others the any-key port, which has other keys.
 pub(super) fn swapped_ports(map: &ClusterMap) -> Option<String> {
-    let offset = |it: &Member| {
-        i32::from(it.endpoints.listen.port()) - i32::from(it.endpoints.any_key.port())
-    };
-    if !is_standalone(map) || !map.members.values().any(|it| offset(it) == PORT_OFFSET) {
+    let with_ports_of =
+        |mode| map.members.values().filter(move |it| ports_mode::of_member(it) == Some(mode));
+    if !is_standalone(map) || with_ports_of(Sharding::Unsharded).next().is_none() {
         return None;
     }
-    let mut swapped = map.members.values().filter(|it| offset(it) == -PORT_OFFSET);
+    let mut swapped = with_ports_of(Sharding::Sharded);
     let Member { name, endpoints, .. } = swapped.next()?;
     let others = match swapped.count() {
         0 => String::new(),

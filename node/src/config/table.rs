@@ -400,9 +400,9 @@ declare_settings! {
             format: Fsync,
             flag: Flag {
                 name: "fsync", value: "MODE", section: Section::Memory,
-                help: "For a new cluster with --data-dir, the writes that survive a power cut: always (all), \
-                       everysec (all but the last 2 s), snapshot (those up to a snapshot each minute) or off. \
-                       `hoard persistence` changes it later",
+                help: "With --data-dir, the writes that survive a power cut: always (all), everysec (all but the \
+                       last 2 s), snapshot (those up to a snapshot each minute) or off. An edit applies to the whole \
+                       cluster at a restart, but only `hoard persistence` turns it off",
             },
             scope: Scope::Creation(Some("hoard persistence")),
             stored: |map| Some(map.persistence.mode),
@@ -412,20 +412,19 @@ declare_settings! {
             format: SecretText,
             flag: Flag {
                 name: "requirepass", value: "PASSWORD", section: Section::Clients,
-                help: "Password for AUTH, and for HTTP requests that change something. Use a variable or the \
-                       file rather than the flag, which other users of the machine can see",
+                help: "Password for AUTH, for HTTP requests that change something, and for other nodes without \
+                       --secret-file. Prefer a variable or the file: `ps` shows the flag for a moment at the start",
             },
             in_redis: ["requirepass"],
         },
-        /// File with users in the format of Redis, for a new cluster and for `ACL LOAD`.
+        /// File with users in the format of Redis. Its edits apply at a start, and by `ACL LOAD`.
         acl_file: Option<PathBuf> = None,
         /// Users, each as a line `user NAME RULE…`. They seed a new cluster instead of `acl_file`, and apply at this node
         /// until a command changes the users.
         users: Vec<String> = Vec::new(),
         /// Commands that no user may run at this node, whatever its rules.
         disabled_commands: Vec<String> = Vec::new(),
-        /// True for the settings of a redis.conf. Without a `secret`, peers must know its password. At the start, its edits
-        /// hold against what the cluster has saved.
+        /// True for the settings of a redis.conf.
         #[doc(hidden)]
         replaces_redis: bool = false,
         /// Names and values as for `CONFIG SET`, applied in this order before the first client is served. They override
@@ -721,6 +720,9 @@ declare_settings! {
         /// True if `ACL SETUSER` gives all channels to a user that is new or reset. Redis, `acl-pubsub-default`.
         #[doc(hidden)]
         users_start_with_channels: bool = false,
+        /// The mode for which the any-key port was derived: unsharded with `--standalone`. `None`: that port was chosen.
+        #[doc(hidden)]
+        ports_mode: Option<Sharding> = None,
     }
 
     // Settings of Redis that only `CONFIG SET` changes. The defaults are those of Redis.

@@ -6,6 +6,7 @@
 //! committed membership without it, or a newer generation. Leaving is the same in the other direction.
 
 pub(crate) mod disk_probes;
+pub(crate) mod edited_mode;
 pub(crate) mod failed_replicas;
 pub(crate) mod persistence_mode;
 pub(crate) mod reshape;

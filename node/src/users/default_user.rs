@@ -1,4 +1,4 @@
-//! Decides which passwords the default user has. The sources are the cluster map, the redis.conf of this node with its
+//! Decides which passwords the default user has. The sources are the cluster map, the file of this node with its
 //! edits, and `requirepass`.
 //!
 //! No edit puts `nopass` into the map of a cluster that has a password. It returns to [`Passwords::OF_NODE`] instead, so
@@ -39,7 +39,7 @@ pub(super) enum Changed {
     SinceStart,
 }
 
-/// An edit of the default user in a redis.conf.
+/// An edit of the default user in the settings of this node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Edit {
     /// False: only `requirepass` was edited.
@@ -52,10 +52,12 @@ pub(super) struct Edit {
 pub(super) struct Facts<'a> {
     pub(super) cluster: &'a Access,
     pub(super) changed: Changed,
-    /// The default user of [`Config::users`](crate::config::Config::users), if that has any line.
+    /// The default user of [`Config::users`](crate::config::Config::users), if that has any line, or of `--acl-file`.
     pub(super) lines: Option<&'a Access>,
-    /// The default user of a redis.conf, with the value of its `requirepass` instead of the reference.
-    pub(super) file: Option<&'a Access>,
+    /// The default user in the settings, with the value of `requirepass` instead of the reference.
+    pub(super) file: &'a Access,
+    /// True with a redis.conf or `--acl-file`. Otherwise `file` counts only after an edit.
+    pub(super) has_file: bool,
     pub(super) edit: Option<Edit>,
     pub(super) has_requirepass: bool,
     pub(super) is_protected: bool,
@@ -71,18 +73,18 @@ pub(super) struct Decision {
 
 pub(super) fn decide(facts: &Facts<'_>) -> Decision {
     let stored = facts.lines.filter(|_| facts.changed == Changed::Never).unwrap_or(facts.cluster);
-    let shared = match facts.file.zip(facts.edit) {
-        Some((file, edit)) => Access {
-            is_enabled: if edit.is_of_line { file.is_enabled } else { stored.is_enabled },
-            passwords: edited_passwords(facts, file, edit),
+    let shared = match facts.edit {
+        Some(edit) => Access {
+            is_enabled: if edit.is_of_line { facts.file.is_enabled } else { stored.is_enabled },
+            passwords: edited_passwords(facts, edit),
         },
         None => file_instead_of(stored, facts).unwrap_or(stored).clone(),
     };
     Decision { local: at_this_node(&shared, facts), shared }
 }
 
-fn edited_passwords(facts: &Facts<'_>, file: &Access, edit: Edit) -> Passwords {
-    let stored = &facts.cluster.passwords;
+fn edited_passwords(facts: &Facts<'_>, edit: Edit) -> Passwords {
+    let (file, stored) = (facts.file, &facts.cluster.passwords);
     if file.passwords == Passwords::ANY && !facts.cluster.is_open() {
         let must_stay = edit.may_revive && *stored != Passwords::ANY;
         return if must_stay { stored.clone() } else { Passwords::OF_NODE };
@@ -101,7 +103,7 @@ fn file_instead_of<'a>(stored: &Access, facts: &Facts<'a>) -> Option<&'a Access>
         facts.changed == Changed::Never || stored.is_open()
     };
     let applies = is_outdated && stored.is_enabled && facts.changed != Changed::SinceStart;
-    facts.file.filter(|it| applies && !it.is_open())
+    (applies && facts.has_file && !facts.file.is_open()).then_some(facts.file)
 }
 
 fn at_this_node(shared: &Access, facts: &Facts<'_>) -> Access {
@@ -112,8 +114,7 @@ fn at_this_node(shared: &Access, facts: &Facts<'_>) -> Access {
         return Access { passwords, ..*shared };
     }
     // The lines stand in for `requirepass`.
-    let is_own =
-        facts.is_protected || facts.file.is_some() && shared.passwords == Passwords::OF_NODE;
+    let is_own = facts.is_protected || facts.has_file && shared.passwords == Passwords::OF_NODE;
     resolved(facts.lines.filter(|_| is_own && resolved(shared).is_open()).unwrap_or(shared))
 }
 
@@ -157,7 +158,8 @@ mod tests {
                 _ => Changed::BeforeStart,
             },
             lines: (!line.is_empty()).then_some(&lines),
-            file: (!has("flags")).then_some(&file),
+            file: &file,
+            has_file: !has("flags"),
             edit: (has("edited") || has("line"))
                 .then_some(Edit { is_of_line: has("line"), may_revive: has("revives") }),
             has_requirepass: requirepass.is_some(),
@@ -184,6 +186,7 @@ mod tests {
             ("nopass", "", "requirepass running", "* *"),
             // A new password.
             (rotated, "", "requirepass edited revives", "r r"),
+            (rotated, "", "requirepass edited revives flags", "r r"),
             (">c", "", "requirepass edited", "r r"),
             ("nopass", "", "requirepass edited", "r r"),
             ("", "", "requirepass edited", "node node"),

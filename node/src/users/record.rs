@@ -1,4 +1,5 @@
-//! The record of the redis.conf that a node has last applied, and the edits that a comparison with it shows.
+//! The record of the settings that a node has last applied, and the edits that a comparison with it shows. A *file* is a
+//! redis.conf, or else the flags together with `--acl-file`.
 //!
 //! Users and passwords appear only as fingerprints. Their key is the hash seed of the cluster, which the record lacks. So
 //! the record alone helps no guess, and it is void in another cluster. All releases must derive the same fingerprints: a
@@ -8,12 +9,13 @@
 //! and a line is edited if it differs from that in any file that the cluster may have.
 
 use std::collections::BTreeMap;
+use std::ops::Not;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use ring::hmac;
 use scatterhoard_command::acl::{DEFAULT_USER, HIDDEN, PasswordHash, Passwords, UserTable};
-use scatterhoard_ring::{ClusterMap, PersistenceMode};
+use scatterhoard_ring::{ClusterMap, Epoch, PersistenceMode};
 use serde::{Deserialize, Serialize};
 
 use super::default_user::{Access, Edit};
@@ -21,7 +23,7 @@ use super::disabled::without_commands;
 use super::passwords::with_requirepass;
 use crate::config::Config;
 
-/// The parts of a redis.conf that the cluster stores, too.
+/// The parts of a file that the cluster stores, too.
 #[derive(Clone)]
 pub(super) struct ConfFile {
     /// Without the rules for disabled commands.
@@ -32,18 +34,38 @@ pub(super) struct ConfFile {
     pub(super) settings: RecordedSettings,
 }
 
-/// The settings of a redis.conf that the cluster stores, apart from users.
+/// The settings of a file that the cluster stores, apart from users.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RecordedSettings {
     pub(crate) fsync: Option<PersistenceMode>,
     pub(crate) replicas_min: u8,
     pub(crate) event_bits: u16,
+    /// True without a data folder.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) lacks_folder: bool,
+    /// False for a redis.conf.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    is_of_flags: bool,
 }
 
 impl RecordedSettings {
-    pub(super) const fn of(config: &Config) -> Self {
-        let Config { fsync, replicas_min, keyspace_events, .. } = *config;
-        Self { fsync, replicas_min, event_bits: keyspace_events.bits() }
+    pub(crate) const fn of(config: &Config) -> Self {
+        let Config { fsync, replicas_min, keyspace_events, replaces_redis, .. } = *config;
+        Self {
+            fsync,
+            replicas_min,
+            event_bits: keyspace_events.bits(),
+            lacks_folder: config.data_dir.is_none(),
+            is_of_flags: !replaces_redis,
+        }
+    }
+
+    /// Returns true if a single node applies a stronger mode, although it has no record that shows an edit. A flag may
+    /// then be older than a command.
+    pub(crate) fn raises_mode_of(self, map: &ClusterMap) -> bool {
+        self.fsync > Some(map.persistence.mode)
+            && map.members.len() == 1
+            && !(self.is_of_flags && was_mode_changed(map))
     }
 
     /// Replaces the values that differ by ones that no file has, so that any value is an edit.
@@ -60,11 +82,13 @@ impl RecordedSettings {
             } else {
                 u16::MAX
             },
+            lacks_folder: self.lacks_folder || other.lacks_folder,
+            is_of_flags: other.is_of_flags,
         }
     }
 }
 
-/// A [`ConfFile`] without its secrets.
+/// A [`ConfFile`] without its secrets, and the key with which the node returns to its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     cluster: String,
@@ -74,6 +98,8 @@ pub(crate) struct Record {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     unconfirmed: Vec<Lines>,
     pub(super) settings: RecordedSettings,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) member_key: Option<String>,
 }
 
 /// The users, passwords and disabled commands of one file.
@@ -101,7 +127,13 @@ impl Record {
     fn of(file: &ConfFile, hash_seed: u64) -> Self {
         let key = Key(hash_seed);
         let applied = Lines::of(file, key);
-        Self { cluster: key.of(b""), applied, unconfirmed: Vec::new(), settings: file.settings }
+        Self {
+            cluster: key.of(b""),
+            applied,
+            unconfirmed: Vec::new(),
+            settings: file.settings,
+            member_key: Some(member_key(hash_seed)),
+        }
     }
 
     /// The record of a node that is about to apply its file to this cluster.
@@ -109,11 +141,11 @@ impl Record {
         let seed = map.settings.hash_seed;
         let Some(mut record) = earlier.cloned() else {
             let mut first = Self::of(file, seed);
-            // A single node applies a stronger mode also without an edit.
-            first.settings.fsync.take_if(|it| *it > map.persistence.mode && map.members.len() == 1);
+            first.settings.fsync.take_if(|_| file.settings.raises_mode_of(map));
             return first;
         };
         record.add_unconfirmed(file, seed);
+        record.member_key = Some(member_key(seed));
         record.settings = record.settings.common(file.settings);
         record
     }
@@ -138,6 +170,21 @@ impl Record {
     pub(super) fn belongs_to(&self, hash_seed: u64) -> bool {
         self.cluster == Key(hash_seed).of(b"")
     }
+
+    /// Returns false after a change between a redis.conf and flags. That is no edit of each user.
+    pub(super) const fn has_kind_of(&self, file: &ConfFile) -> bool {
+        self.settings.is_of_flags == file.settings.is_of_flags
+    }
+}
+
+/// Returns false while the cluster has had only the mode of persistence with which it was created.
+pub(crate) fn was_mode_changed(map: &ClusterMap) -> bool {
+    map.persistence.changed != Epoch::default()
+}
+
+/// See [`super::peer_access`]. All releases must derive the same value. No fingerprint equals it, because names have no spaces.
+pub(super) fn member_key(hash_seed: u64) -> String {
+    Key(hash_seed).of(b"member key")
 }
 
 #[derive(Clone, Copy)]
@@ -190,7 +237,7 @@ impl Edits {
         self.earlier.possible().any(|it| it.users.get(&name) != self.current.users.get(&name))
     }
 
-    /// The edit of the default user, if any. `may_be_rotated`: the cluster has other nodes, and its users have changed.
+    /// The edit of the default user, if any. `may_be_rotated`: a password that a command has set must outlast that of the file.
     pub(super) fn of_default(&self, cluster: &Passwords, may_be_rotated: bool) -> Option<Edit> {
         let is_of_line = self.has_line_of(DEFAULT_USER);
         let earlier = || self.earlier.possible().map(|it| &it.default_passwords);

@@ -147,7 +147,7 @@
 {{- end }}
 
 {{- if and .oldEnv.HOARD_FSYNC .newEnv.HOARD_FSYNC (ne .oldEnv.HOARD_FSYNC .newEnv.HOARD_FSYNC) }}
-  {{- include "hoard.askToConfirm" (list . (printf "A running cluster ignores persistence.mode. First run:\n\n  %s persistence %s" $hoard .newEnv.HOARD_FSYNC)) }}
+  {{- include "hoard.askToConfirm" (list . (printf "Only pods that have run 0.1.6 apply a new persistence.mode. To be sure of it, first run:\n\n  %s persistence %s" $hoard .newEnv.HOARD_FSYNC)) }}
 {{- end }}
 {{- if not (deepEqual (pick .oldEnv "HOARD_REPLICAS" "HOARD_MIN_REPLICAS") (pick .newEnv "HOARD_REPLICAS" "HOARD_MIN_REPLICAS")) }}
   {{- $isFewer := lt (int .newEnv.HOARD_REPLICAS) (int .oldEnv.HOARD_REPLICAS) }}
@@ -163,7 +163,7 @@
 {{- end }}
 {{- if ne (dig "annotations" "checksum/users" "" .old.metadata) (dig "annotations" "checksum/users" "" .new.metadata) }}
   {{- $command := .newEnv.HOARD_ACL_FILE | empty | ternary "ACL DELUSER for each user" "ACL LOAD" }}
-  {{- include "hoard.askToConfirm" (list . (printf "A running cluster keeps its users. When this upgrade has replaced all pods, send %s with a Redis client." $command)) }}
+  {{- include "hoard.askToConfirm" (list . (printf "Pods apply edited users only if their volume has a record of the earlier ones. When this upgrade has replaced all pods, send %s with a Redis client." $command)) }}
 {{- end }}
 
 {{- if lt (trimSuffix "mb" .newEnv.HOARD_MAXMEMORY | int) (trimSuffix "mb" .oldEnv.HOARD_MAXMEMORY | int) }}

@@ -31,6 +31,7 @@ mod logs;
 mod migrate;
 mod monitoring;
 mod near;
+mod passwords;
 mod persistence;
 mod pipelines;
 mod pods;

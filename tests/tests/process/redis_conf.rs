@@ -217,6 +217,36 @@ fn a_joining_node_needs_the_password_and_restarts_without_its_join_list() {
 }
 
 #[test]
+fn a_node_with_the_ports_of_the_other_mode_is_refused() {
+    let mut machine = Machine::new();
+    let [own, other, peer] = [40000, 40001, 50000].map(|port| format!("{}:{port}", machine.ip));
+    let refusal = |machine: &Machine, name: &str, flags: &[&str]| {
+        let output = tool::run(
+            hoard_path(),
+            [&["node", "--state-dir", &machine.path(name)], flags].concat(),
+        );
+        assert!(output.stderr.contains("Redis ports of this node are swapped"), "{output:?}");
+        output.stderr
+    };
+    let data = machine.path("data");
+    let first =
+        machine.start_with("first", &["--listen", &own, "--data-dir", &data, "--standalone"]);
+    let joining = ["--listen", &other, "--join", &peer];
+    assert!(refusal(&machine, "second", &joining).contains("with --standalone"));
+    first.kill();
+    assert!(
+        refusal(&machine, "first", &["--listen", &own, "--data-dir", &data])
+            .contains("with --standalone")
+    );
+
+    let _sharded = machine.start_with("third", &["--listen", &own]);
+    let joining = [&joining[..], &["--standalone"]].concat();
+    assert!(refusal(&machine, "fourth", &joining).contains("without --standalone"));
+    let chosen = machine.programs.add_node(&["--standalone", "--join", &peer]);
+    wait_until("the join", TIMEOUT, || machine.programs.log(chosen).contains("is up"));
+}
+
+#[test]
 fn an_added_password_and_a_stronger_mode_hold_against_the_data_folder() {
     let machine = Machine::new();
     machine.start("user default on >old ~* &* +@all").kill();

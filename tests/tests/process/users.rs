@@ -26,7 +26,33 @@ fn send(cluster: &Cluster, node: usize, commands: &str) -> String {
 }
 
 #[test]
-fn a_file_seeds_a_new_cluster_and_replaces_its_users_only_on_request() {
+fn edits_of_the_file_and_of_the_password_apply_at_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("users.acl");
+    let flags = |password| {
+        ["--data-dir", "data", "--acl-file", file.to_str().unwrap(), "--requirepass", password]
+    };
+    fs::write(&file, "user deleted on >d\nuser edited on >e\nuser kept on >k\n").unwrap();
+    let mut cluster = Cluster::with_flags(1, &flags("one"));
+    let changes = "AUTH one; ACL SETUSER kept >k2; ACL SETUSER default >two";
+    assert_eq!(send(&cluster, 0, changes), "OK");
+    let mut restart = |password| {
+        cluster.stop(0);
+        cluster.set_flags(0, &flags(password));
+        cluster.start(0);
+        cluster.wait_ready();
+        let logins = ["deleted d", "edited e", "edited e2", "kept k2", "one", "two", "three"];
+        let accepted =
+            logins.into_iter().filter(|it| send(&cluster, 0, &format!("AUTH {it}")) == "OK");
+        Vec::from_iter(accepted).join(", ")
+    };
+    fs::write(&file, "user edited on >e2\nuser kept on >k\n").unwrap();
+    assert_eq!(restart("one"), "edited e2, kept k2, one, two");
+    assert_eq!(restart("three"), "edited e2, kept k2, three");
+}
+
+#[test]
+fn an_unchanged_file_replaces_the_users_only_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("users.acl");
     fs::write(&file, "user default off\r\nuser admin on >a ~* &* +@all\r\nuser old on >o\r\n")
@@ -81,7 +107,7 @@ fn http_requests_have_the_permissions_of_their_user() {
     // `app:p`, `app:x` and `ops:p`.
     let (app, wrong, ops) = ("Basic YXBwOnA=", "Basic YXBwOng=", "Basic b3BzOnA=");
     let cluster = Cluster::new(1);
-    let users = "MSET own 1 other 2; ACL SETUSER app on >p ~own +@all -@admin -select; ACL SETUSER ops on >p +@admin; \
+    let users = "SET own 1; SET other 2; ACL SETUSER app on >p ~own +@all -@admin -select; ACL SETUSER ops on >p +@admin; \
         ACL SETUSER default -del";
     assert_eq!(send(&cluster, 0, users), "OK");
     let status = |request: &str, user: &str| {

@@ -27,7 +27,7 @@ use crate::control::admission::advertised;
 use crate::control::admission::membership::{self, RETRY_INTERVAL};
 use crate::control::admission::takeover;
 use crate::control::context::ControlContext;
-use crate::control::controller::persistence_mode;
+use crate::control::controller::edited_mode;
 use crate::control::discovery::state_file;
 use crate::control::observation::clock_sync;
 use crate::control::recovery::collect::{CollectError, Collection};
@@ -68,16 +68,14 @@ pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), 
     let persistence =
         core.shared.cluster_map.newest().map(|map| map.persistence).unwrap_or_default();
     let (mode, path) = (persistence.mode, storage.folder.path(""));
-    match core.shared.config.fsync {
-        Some(own) if persistence_mode::wanted_by_file(core).is_some() => {
-            info!(from = %mode, to = %own, "the configuration file changes the mode of persistence")
+    match edited_mode::wanted_at_start(core) {
+        Some(own) => {
+            info!(from = %mode, to = %own, "the settings of this node change the mode of persistence")
         }
-        None if !persistence.is_on() => {
-            warn!(
-                "persistence is off; run `hoard persistence everysec` when all nodes have a --data-dir"
-            );
+        None if !persistence.is_on() && core.shared.config.fsync.is_none() => {
+            warn!("persistence was turned off; `hoard persistence everysec` turns it on");
         }
-        _ => info!(%mode, path = %path.display(), "data folder in use"),
+        None => info!(%mode, path = %path.display(), "data folder in use"),
     }
     Ok(())
 }
@@ -400,7 +398,7 @@ impl<'a> Restart<'a> {
     fn with_edited_minimum(&self, mut map: ClusterMap) -> ClusterMap {
         let shared = &self.core.shared;
         let own = shared.config.replicas_min;
-        if shared.users.earlier_settings().is_some_and(|it| it.replicas_min != own) {
+        if shared.users.earlier_redis_conf().is_some_and(|it| it.replicas_min != own) {
             map.impose_replicas_min(own);
         }
         map

@@ -5,6 +5,8 @@
 //! `bootstrap.rs` decides what follows from their answers. If an address does not answer, the node waits.
 //! `join_requests.rs` contains the other side.
 
+pub(crate) mod ports_mode;
+
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -57,6 +59,9 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 const RESTART_MAX: Duration = Duration::from_secs(3);
 
 const WAIT_ADVICE: &str = "check --join; if no cluster exists, `hoard bootstrap` creates one without nodes that do not answer";
+
+const PASSWORD_ADVICE: &str =
+    "give it --requirepass, or first remove the password with CONFIG SET requirepass";
 
 /// Maximum number of concurrent requests.
 const REQUESTS_COUNT_MAX: usize = 64;
@@ -473,6 +478,15 @@ pub(crate) async fn join(
         Ok(map) => {
             core.recovery.missing.record_member(first, &map);
             check_settings(core, &map)?;
+            // A former member gets this far with its key.
+            if core.shared.peers.has_asked_password(first)
+                && core.shared.users.would_be_open_in(&map)
+            {
+                return Ok(Some(format!(
+                    "{first} has a password, and this node has none; {PASSWORD_ADVICE}"
+                )));
+            }
+            core.shared.users.expect_members_of(&map);
             if let Some(refusal) = refusal_by_old_member(core, &map).await {
                 return Ok(Some(refusal));
             }
@@ -527,6 +541,7 @@ async fn refusal_by_old_member(core: &ControlContext, map: &ClusterMap) -> Optio
 /// at once would get replicas, and count as a failed node.
 pub(super) fn check_settings(core: &ControlContext, map: &ClusterMap) -> Result<(), StartError> {
     check_version(map.versions.active)?;
+    ports_mode::check(&core.shared.config, map)?;
     let (config, settings) = (&core.shared.config, &map.settings);
     let version = Feature::DatabaseSettings.version();
     if !config.noeviction_databases.is_empty() && map.versions.required < version {

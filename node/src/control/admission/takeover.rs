@@ -30,12 +30,9 @@ pub(crate) const IMPORTING: &str = "the files of Redis are not imported yet";
 /// A slow disk can make a proposal time out.
 const PROPOSALS_COUNT_MAX: usize = 25;
 
-/// Keeps out peers that lack the password of Redis, and clients if this node may import. Must precede the first connection.
+/// Keeps out clients if this node may import. Must precede the first connection.
 pub(crate) fn prepare(core: &ControlContext) {
-    let Config { takeover, join, replaces_redis, .. } = &core.shared.config;
-    if let Some(password) = core.shared.users.peer_password.clone() {
-        core.shared.peers.set_password(password, *replaces_redis);
-    }
+    let Config { takeover, join, .. } = &core.shared.config;
     if takeover.is_some() && join.is_empty() && core.shared.cluster_map.newest().is_none() {
         core.shared.settings.begin_import();
     }

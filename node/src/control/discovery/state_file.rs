@@ -96,6 +96,8 @@ fn replace_file(path: &Path, content: &str) -> io::Result<()> {
     }
     let new = path.with_extension("new");
     let mut file = std::fs::File::create(&new)?;
+    // The record of the settings has the key of the members.
+    file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
     io::Write::write_all(&mut file, content.as_bytes())?;
     file.sync_all()?;
     std::fs::rename(new, path)?;

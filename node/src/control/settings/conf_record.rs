@@ -1,4 +1,4 @@
-//! Stores the [record](Record) of a redis.conf as a [note](notes).
+//! Stores the [record](Record) of the settings as a [note](notes).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::control::discovery::notes;
 use crate::start_error::StartError;
 use crate::users::Record;
 
-/// The name in the data folder.
+/// The name in the data folder, also for a node without a redis.conf.
 const NAME: &str = "redis-conf";
 
 /// Time that a start or a command waits for the record. A disk or the controller may not respond at all.
@@ -22,9 +22,6 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Gives the users of this node the stored records. Must precede the first map.
 pub(crate) async fn load(core: &ControlContext) {
-    if !core.shared.config.replaces_redis {
-        return;
-    }
     let records = notes::read(core, NAME).await.into_iter().filter_map(|record| {
         record
             .inspect_err(|error| warn!(error, "a record of the configuration file is ignored"))

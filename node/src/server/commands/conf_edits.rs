@@ -1,6 +1,6 @@
-//! Gives the cluster what was edited in the redis.conf of this node since it last applied the file, and then records the file.
+//! Gives the cluster what was edited in the settings of this node since it last applied them, and then records them.
 //!
-//! The file is recorded as unconfirmed before, so a node that ends in between repeats or reverts the edits at its next start.
+//! They are recorded as unconfirmed before, so a node that ends in between repeats or reverts the edits at its next start.
 //! Edited users apply at this node from its first map on, also while the controller has no majority.
 
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
 use super::metadata_change::{self, ChangeError};
+use crate::control::controller::edited_mode;
 use crate::control::controller::persistence_mode::{self, ModeError};
 use crate::control::messages::MetadataAction;
 use crate::control::settings::conf_record;
@@ -26,17 +27,13 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Applies the edits of a node that has become a member. After a short wait, this continues in the background.
 pub(crate) async fn apply(core: &Arc<ServerContext>) {
-    if core.shared.config.replaces_redis {
-        record_after(core, apply_all(Arc::clone(core))).await;
-    }
+    record_after(core, apply_all(Arc::clone(core))).await;
 }
 
 /// Records that `ACL LOAD` has applied these users of the file.
 pub(super) async fn record_loaded(core: &Arc<ServerContext>, users: UserTable) {
-    if core.shared.config.replaces_redis {
-        core.shared.users.set_loaded(users);
-        record_after(core, async {}).await;
-    }
+    core.shared.users.set_loaded(users);
+    record_after(core, async {}).await;
 }
 
 async fn record_after(core: &Arc<ServerContext>, work: impl Future<Output = ()> + Send + 'static) {
@@ -44,6 +41,9 @@ async fn record_after(core: &Arc<ServerContext>, work: impl Future<Output = ()> 
     let guard = tried.clone().drop_guard();
     let task = Box::pin(async move {
         work.await;
+        if own.shared.users.is_record_saved(None) {
+            return;
+        }
         let Err(error) = conf_record::save(&own.control, None).await else { return drop(guard) };
         drop(guard);
         warn!(error, "the next start may miss or repeat the edits of the configuration file");
@@ -64,11 +64,11 @@ pub(super) async fn lock_file(core: &ServerContext) -> Result<SemaphorePermit<'_
 
 async fn apply_all(core: Arc<ServerContext>) {
     let (events, earlier) =
-        (core.shared.config.keyspace_events, core.shared.users.earlier_settings());
+        (core.shared.config.keyspace_events, core.shared.users.earlier_redis_conf());
     if earlier.is_some_and(|it| it.event_bits != events.bits()) {
         core.partitions.pubsub.set_event_filter(Scope::Cluster, events);
     }
-    let mut mode = persistence_mode::wanted_by_file(&core.control);
+    let mut mode = edited_mode::wanted_at_start(&core.control);
     loop {
         let has_users = commit_users(&core).await.is_ok();
         if let Some(wanted) = mode {
@@ -87,8 +87,9 @@ async fn retry_of(core: &ServerContext, mode: PersistenceMode) -> Option<Persist
     match Box::pin(persistence_mode::set_mode(&core.control, mode)).await {
         Ok(()) => {}
         Err(ModeError::Unconfirmed) => return Some(mode),
-        Err(error @ ModeError::NoDataDir(_)) => {
-            warn!(%mode, %error, "the mode of persistence of the configuration file does NOT apply yet");
+        Err(ModeError::NoDataDir(nodes)) => {
+            warn!(%mode, ?nodes, "persistence stays off until these nodes have a --data-dir, too");
+            core.shared.spawn(edited_mode::set_with_last_folder(Arc::clone(&core.control), mode));
         }
     }
     None
@@ -108,7 +109,7 @@ async fn commit_minimum(core: &ServerContext) -> Result<(), ChangeError> {
 
 fn edited_minimum(core: &ServerContext) -> Option<u8> {
     let own = core.shared.config.replicas_min;
-    core.shared.users.earlier_settings().is_some_and(|it| it.replicas_min != own).then_some(own)
+    core.shared.users.earlier_redis_conf().is_some_and(|it| it.replicas_min != own).then_some(own)
 }
 
 /// Commits the edited users, if there still are any. Must precede a command that changes users: they would undo it.
@@ -132,6 +133,6 @@ pub(super) async fn commit_users(core: &ServerContext) -> Result<(), ChangeError
     Box::pin(metadata_change::commit(core, |map| std::future::ready(plan(map)))).await?;
     users.end_edits();
     refresh_users(core);
-    info!("the edited users and passwords of the configuration file are applied");
+    info!("the edited users and passwords are applied");
     Ok(())
 }

@@ -17,6 +17,13 @@ impl Scenario {
         (self.mode, self.saved_at) = (mode, if mode == Off { Duration::ZERO } else { start });
         Ok(())
     }
+
+    fn restart_with_disk(&mut self, node: usize, disk: Option<SimDisk>) {
+        self.end(&[node], Stop);
+        self.cluster.mount(node, disk);
+        self.start(&[node]);
+        self.verify();
+    }
 }
 
 #[test]
@@ -25,15 +32,57 @@ fn persistence_is_turned_on_when_all_members_have_disks_and_then_needs_them() {
     for node in ALL {
         let error = it.set_mode(Always).unwrap_err();
         assert!(error.contains("--data-dir") && error.contains(&format!("n{node}")), "{error}");
-        it.end(&[node], Stop);
-        it.cluster.mount(node, Some(SimDisk::new(node as u64)));
-        it.start(&[node]);
-        it.verify();
+        it.restart_with_disk(node, Some(SimDisk::new(node as u64)));
     }
+    it.cluster.wait_until("the default mode applies", |it| it.has_promised(1, EverySecond));
     it.set_mode(Always).unwrap();
     it.verify_after_power_cut();
     let node = it.cluster.join();
     it.assert_refused(node, &["--data-dir"]);
+}
+
+#[test]
+fn persistence_is_turned_on_when_the_last_member_without_a_disk_leaves() {
+    let mut it = Scenario::with(Cluster::builder(3).build(seed()), Off);
+    for node in [1, 2] {
+        it.restart_with_disk(node, Some(SimDisk::new(node as u64)));
+    }
+    it.cluster.leave(3);
+    it.cluster.wait_until("the default mode applies", |it| it.has_promised(1, EverySecond));
+}
+
+#[test]
+fn only_an_edited_flag_overrides_the_command() {
+    for count in [1, 3] {
+        let mut cluster = Cluster::builder(count).persistence(EverySecond).build(seed());
+        let request = cluster.request_mode(1, Snapshot);
+        cluster.wait_task(&request).unwrap();
+        for (flag, expected) in [
+            (Some(EverySecond), Snapshot),
+            (Some(Always), Always),
+            (None, Always),
+            (Some(Off), Always),
+        ] {
+            cluster.restart_with(1, |config| config.fsync = flag);
+            cluster.wait_stable();
+            cluster.wait(Duration::from_secs(5));
+            assert!(cluster.has_promised(1, expected), "{count} nodes with {flag:?}");
+        }
+    }
+}
+
+#[test]
+fn only_an_added_folder_turns_persistence_on_again() {
+    let mut it = Scenario::new(3, Always);
+    it.set_mode(Off).unwrap();
+    it.restart_with_disk(2, Some(SimDisk::new(7)));
+    it.cluster.wait(Duration::from_secs(5));
+    assert!(it.cluster.has_promised(1, Off), "a replaced disk is no edit");
+    it.cluster.restart_with(2, |config| config.fsync = None);
+    it.verify();
+    it.restart_with_disk(2, None);
+    it.restart_with_disk(2, Some(SimDisk::new(8)));
+    it.cluster.wait_until("the default mode applies", |it| it.has_promised(1, EverySecond));
 }
 
 #[test]
