@@ -10,7 +10,6 @@ use bytes::BytesMut;
 use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft_rt::MpscReceiver;
 use scatterhoard_cluster::{RarelyReady, Responder, Tasks};
-use scatterhoard_ring::PersistenceMode;
 use tokio::time::Instant;
 
 use crate::codec;
@@ -105,15 +104,15 @@ async fn handle_append(group: &RaftReplica, Append { request, reply, .. }: Appen
     }
     let durability = Arc::clone(&group.durability);
     let is_congested = group.transport.taps.is_congested();
-    let syncs_each = durability.persistence().enforced == PersistenceMode::Always;
-    if !(syncs_each && is_uncommitted && result.is_ok() && durability.report().is_appending) {
+    let may_wait = is_uncommitted && result.is_ok() && durability.report().is_appending;
+    let Some(stage) = durability.required_stage().filter(|_| may_wait) else {
         durability.report_to_leader(is_congested).encode(&mut out);
         return reply.send(out.freeze());
-    }
-    // Heartbeats pass meanwhile, and report a later sync.
+    };
+    // Heartbeats pass meanwhile, and report later progress.
     let timeout = group.spec().timers.heartbeat();
     group.executor.spawn(tasks.track(async move {
-        let _late = tokio::time::timeout(timeout, durability.wait_synced(last)).await;
+        let _late = tokio::time::timeout(timeout, durability.wait_for(last, stage)).await;
         durability.report_to_leader(is_congested).encode(&mut out);
         reply.send(out.freeze());
     }));

@@ -60,7 +60,7 @@ struct Inner {
     /// Notified after entries were released. That may never happen, so each wait must leave when it is dropped.
     released: Arc<Notify>,
     taps: Vec<Weak<Tap>>,
-    /// The local replica, if the entries that it appends as a leader count only when they are synced.
+    /// The local replica, if the entries that it appends as a leader count only when its file has them.
     syncing_leader: Option<ReplicaId>,
     unsynced: VecDeque<(LogId, IOFlushed<Types>)>,
 }

@@ -133,9 +133,8 @@ impl MultiRaft {
                     (slots, file),
                 );
                 group.runtime().spawn(self.0.tasks.track(writer));
-            } else if let (GroupId::Controller, Some(write)) =
-                (spec.group, self.0.position_writer.get())
-            {
+            }
+            if let (GroupId::Controller, Some(write)) = (spec.group, self.0.position_writer.get()) {
                 self.0
                     .tasks
                     .spawn(Arc::clone(&group).note_positions(Arc::clone(write), maps.clone()));
@@ -165,7 +164,7 @@ impl MultiRaft {
         self.0.folder.get_or_init(|| folder);
     }
 
-    /// Sets the writer for the replicas of the controller that are opened from now on, if there is no folder.
+    /// Sets the writer for the replicas of the controller that are opened from now on. They use it while persistence is off.
     pub fn set_position_writer(&self, writer: crate::PositionWriter) {
         self.0.position_writer.get_or_init(|| writer);
     }

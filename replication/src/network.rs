@@ -329,7 +329,7 @@ impl RaftClient {
             && !durability.may_count(follower, matched)
             && !Box::pin(durability.wait_until_counted(follower, matched)).await
         {
-            let error = AnyError::error("the follower has not synced the entries");
+            let error = AnyError::error("the file of the follower lacks the entries");
             return Err(RPCError::Network(NetworkError::new(&error)));
         }
         Ok(result)

@@ -64,6 +64,10 @@ pub(super) struct BackPressure {
     /// The oldest change that is not synced on this node.
     unsynced: Option<Mark>,
     pub(super) problem: Option<DiskProblem>,
+    /// Set in the mode `everysec` when the disks of a majority fail or fall behind, until they have written the whole log. Meanwhile
+    /// no write is proposed or acknowledged, but commits go on: reads need the first entry of a new leader, and the replacement of a
+    /// replica needs a change of the voters.
+    pub(super) commits_in_memory: bool,
 }
 
 impl BackPressure {
@@ -85,14 +89,43 @@ impl BackPressure {
     fn adopt(&mut self, decision: Decision, now: Instant) {
         let until =
             |lag_max: Duration| Some(now + lag_max.checked_sub(decision.lag.unwrap_or_default())?);
-        let is_ready = !decision.is_behind && decision.problem != Some(DiskProblem::Behind);
+        let is_stuck = decision.is_behind || decision.problem == Some(DiskProblem::Behind);
+        // The recent reports of a quorum show a leader, also before it has committed its first entry.
+        self.commits_in_memory =
+            decision.lacks_writes && (self.commits_in_memory || is_stuck && decision.has_quorum);
+        let is_ready = !is_stuck && !self.commits_in_memory;
         self.proposes_until = until(PROPOSAL_LAG_MAX).filter(|_| self.was_leader && is_ready);
-        self.replies_until = until(REPLY_LAG_MAX);
+        self.replies_until = until(REPLY_LAG_MAX).filter(|_| !self.commits_in_memory);
         let waits = self.was_leader && decision.waits_for_disks;
         self.behind_since =
             (waits && decision.is_behind).then_some(self.behind_since.unwrap_or(now));
         self.waited_at = waits.then_some(now).or(self.waited_at);
         self.problem = decision.problem.filter(|_| self.was_leader);
+    }
+
+    /// `delays_at`: the time, if delays are worth a warning.
+    fn log_change(
+        &mut self,
+        group: GroupId,
+        before: Option<DiskProblem>,
+        is_ignored: bool,
+        delays_at: Option<Instant>,
+    ) {
+        let is_due = |now| self.logged_at.is_none_or(|at| now >= at + LOG_INTERVAL);
+        match (before, self.problem) {
+            (None, Some(problem)) if is_ignored => {
+                warn!(%group, ?problem, "too few disks take the writes; accepting them, as configured")
+            }
+            (None, Some(problem)) => {
+                warn!(%group, ?problem, "too few disks take the writes; rejecting them")
+            }
+            (Some(_), None) => info!(%group, "writes are no longer rejected because of disks"),
+            (None, None) if self.behind_since.is_some() && delays_at.is_some_and(is_due) => {
+                self.logged_at = delays_at;
+                warn!(%group, "the disks are behind; delaying writes");
+            }
+            (None, None) | (Some(_), Some(_)) => {}
+        }
     }
 }
 
@@ -107,7 +140,9 @@ impl RaftReplica {
         let is_recorded = durability.is_start_recorded();
         let awaits_record = !is_recorded && !durability.has_start_failed();
         let is_ignored = durability.ignores_problems();
-        let State { persistence, followers, pressure, .. } = &mut *durability.state.lock();
+        let mut state = durability.state.lock();
+        let stage = state.required_stage();
+        let State { persistence, followers, pressure, .. } = &mut *state;
         followers.retain(|id, _| membership.get_node(id).is_some());
         let end = self.record_log_end(pressure, now);
         pressure.record_own_file(own.synced, has_unlogged.then_some(Mark { since: now, end }));
@@ -125,6 +160,8 @@ impl RaftReplica {
             Voter {
                 report,
                 lag: missing.map(|it| now.saturating_duration_since(it.since)),
+                lacks_stage: stage
+                    .is_some_and(|it| pressure.backlog.first_after(report.end(it)).is_some()),
                 responds: last.is_some_and(|it| time_since(it.1) < REPORT_AGE_MAX),
             }
         };
@@ -141,25 +178,11 @@ impl RaftReplica {
         let before = pressure.problem;
         pressure.adopt(decision, now);
         durability.has_problem.store(pressure.problem.is_some() || !is_recorded, Ordering::SeqCst);
-        let is_news = is_recorded
-            && pressure.behind_since.is_some()
-            && pressure.logged_at.is_none_or(|at| now >= at + LOG_INTERVAL);
-        let group = self.spec().group;
-        match (before, pressure.problem) {
-            _ if group == GroupId::Controller => {}
-            (None, Some(problem)) if is_ignored => {
-                warn!(%group, ?problem, "too few disks take the writes; accepting them, as configured")
-            }
-            (None, Some(problem)) => {
-                warn!(%group, ?problem, "too few disks take the writes; rejecting them")
-            }
-            (Some(_), None) => info!(%group, "writes are no longer rejected because of disks"),
-            (None, None) if is_news && !is_ignored => {
-                pressure.logged_at = Some(now);
-                warn!(%group, "the disks are behind; delaying writes");
-            }
-            (None, None) | (Some(_), Some(_)) => {}
+        if self.spec().group != GroupId::Controller {
+            let may_warn = is_recorded && !is_ignored;
+            pressure.log_change(self.spec().group, before, is_ignored, may_warn.then_some(now));
         }
+        self.adopt_commit_stage(&state);
     }
 
     /// A follower may get entries long after their acknowledgement, and then become the leader.

@@ -10,13 +10,17 @@ use futures_util::future::BoxFuture;
 /// The subfolder for [sets of files](Disk::set_aside).
 pub(super) const SET_ASIDE: &str = "set-aside";
 
-/// A folder with files. All methods but [`Self::run`] and [`Self::path`] block, and return the errors of the system.
+/// A folder with files. All methods but those that run work and [`Self::path`] block, and return the errors of the system.
 ///
 /// A power cut may undo any part of the data since the last sync of its file, and any change of names since the last
 /// sync of the folder.
 pub trait Disk: Send + Sync + 'static {
     /// Runs blocking work where it delays no heartbeat. It may or may not run if the future is dropped.
     fn run(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()>;
+    /// As [`Self::run`], for an append without a sync. The system usually completes it in its cache, even if the device is slow.
+    fn run_append(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        self.run(work)
+    }
     /// The path of a file, for messages. That of the folder for an empty name.
     fn path(&self, name: &str) -> PathBuf;
     /// Creates the folder if needed, and reserves it. An error of the kind `WouldBlock`: another process has it.
@@ -62,12 +66,12 @@ pub trait Disk: Send + Sync + 'static {
     }
 }
 
-/// A file that is open for writing.
+/// A file that is open for writing. An append and a sync may run at the same time.
 pub trait DiskFile: Send + Sync {
     /// Appends bytes. After an error, any part of them may be in the file.
-    fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
+    fn append(&self, bytes: &[u8]) -> io::Result<()>;
     /// Makes the data durable. After an error, it may be lost even if a later sync succeeds.
-    fn sync(&mut self) -> io::Result<()>;
+    fn sync(&self) -> io::Result<()>;
 }
 
 /// The size of a file system.
@@ -242,11 +246,11 @@ impl Disk for SystemDisk {
 }
 
 impl DiskFile for File {
-    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.write_all(bytes)
+    fn append(&self, bytes: &[u8]) -> io::Result<()> {
+        Write::write_all(&mut &*self, bytes)
     }
 
-    fn sync(&mut self) -> io::Result<()> {
+    fn sync(&self) -> io::Result<()> {
         self.sync_data()
     }
 }

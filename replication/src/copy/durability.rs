@@ -1,8 +1,8 @@
 //! The progress of the files of a Raft group, and its effect on the leader.
 //!
-//! Each response to an append reports the follower's file. In the mode `always`, the leader counts an acknowledgement
-//! towards a commit, also its own, only when the entries are synced. An acknowledgement of committed entries needs no
-//! sync, so a follower with a slow or failed disk stays up to date in memory, and answers heartbeats.
+//! Each response to an append reports the follower's file. The leader counts an acknowledgement towards a commit, also its
+//! own, only when the entries have reached the [`Stage`] of the mode. An acknowledgement of committed entries needs no
+//! file, so a follower with a slow or failed disk stays up to date in memory, and answers heartbeats.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -63,11 +63,22 @@ pub struct FileProgress {
     pub snapshot_at: Option<Instant>,
 }
 
+/// How far an entry has got into a complete file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// The system has it, so it survives the end of the process.
+    Written,
+    /// The device has it, so it survives a power cut.
+    Synced,
+}
+
 /// The state of a replica's file, for its leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DiskReport {
     /// The end of the log in a complete and synced file.
     pub(crate) synced: Option<LogPosition>,
+    /// The same without a sync. Sent from cluster version 7 on.
+    pub(crate) written: Option<LogPosition>,
     /// That file gets the later entries.
     pub(crate) is_appending: bool,
     pub(crate) has_failed: bool,
@@ -90,10 +101,13 @@ impl DiskReport {
             self.defers_cross_slot_entries,
             self.is_congested,
             self.is_busy,
+            self.written.is_some(),
         ];
         out.put_u8(flags.into_iter().rev().fold(0, |all, flag| all << 1 | u8::from(flag)));
-        let LogPosition { term, leader, index } = self.synced.unwrap_or_default();
-        [term, leader.number(), index].into_iter().for_each(|number| out.put_u64(number));
+        let ends = [self.synced.unwrap_or_default()].into_iter().chain(self.written);
+        for LogPosition { term, leader, index } in ends {
+            [term, leader.number(), index].into_iter().for_each(|number| out.put_u64(number));
+        }
     }
 
     pub(crate) fn decode(input: &mut Bytes) -> Parsed<Self> {
@@ -106,11 +120,15 @@ impl DiskReport {
             defers_cross_slot_entries,
             is_congested,
             is_busy,
+            is_written,
         ] = std::array::from_fn(|bit| flags >> bit & 1 != 0);
-        let (term, leader) = (input.try_get_u64()?, ReplicaId::new(input.try_get_u64()?));
-        let synced = is_synced.then_some(LogPosition { term, leader, index: input.try_get_u64()? });
+        let mut end = || -> Parsed<LogPosition> {
+            let (term, leader) = (input.try_get_u64()?, ReplicaId::new(input.try_get_u64()?));
+            Ok(LogPosition { term, leader, index: input.try_get_u64()? })
+        };
         Ok(Self {
-            synced,
+            synced: is_synced.then_some(end()?),
+            written: is_written.then(end).transpose()?,
             is_appending,
             has_failed,
             is_low_on_space,
@@ -124,9 +142,17 @@ impl DiskReport {
         if mode.has_log() { self.is_appending } else { self.synced.is_some() }
     }
 
+    /// The end of the log that has reached this stage.
+    pub(super) fn end(self, stage: Stage) -> Option<LogPosition> {
+        match stage {
+            Stage::Written => self.written.max(self.synced),
+            Stage::Synced => self.synced,
+        }
+    }
+
     /// Returns true if the file has the log of this entry's leader, up to the entry. That of a later leader may lack it.
-    fn contains(self, entry: LogPosition) -> bool {
-        self.synced
+    fn contains(self, entry: LogPosition, stage: Stage) -> bool {
+        self.end(stage)
             .is_some_and(|end| (end.term, end.leader) == (entry.term, entry.leader) && end >= entry)
     }
 }
@@ -183,6 +209,28 @@ pub(super) struct State {
     pub(super) pressure: BackPressure,
     /// True if the cluster version has the flags for back pressure in reports.
     pub(super) reports_load: bool,
+    /// True if it has the written end in reports.
+    pub(super) reports_written: bool,
+    /// True if this node is the only member of its cluster.
+    pub(super) is_alone: bool,
+}
+
+impl State {
+    /// The stage that the mode requires of an entry in the files of a majority, before its write is acknowledged.
+    pub(super) fn required_stage(&self) -> Option<Stage> {
+        match self.persistence.enforced {
+            PersistenceMode::Always => Some(Stage::Synced),
+            PersistenceMode::EverySecond if self.reports_written || self.is_alone => {
+                Some(Stage::Written)
+            }
+            _ => None,
+        }
+    }
+
+    /// The stage that an entry must reach in a replica's file before its acknowledgement counts towards a commit.
+    fn commit_stage(&self) -> Option<Stage> {
+        self.required_stage().filter(|&it| it == Stage::Synced || !self.pressure.commits_in_memory)
+    }
 }
 
 impl Durability {
@@ -223,10 +271,18 @@ impl Durability {
     /// The report in a response to an append.
     pub(crate) fn report_to_leader(&self, is_congested: bool) -> DiskReport {
         let own = self.report();
-        match self.state.lock().reports_load {
-            true => DiskReport { is_congested, ..own },
-            false => DiskReport { is_busy: false, ..own },
+        let State { reports_load, reports_written, .. } = *self.state.lock();
+        DiskReport {
+            is_congested: is_congested && reports_load,
+            is_busy: own.is_busy && reports_load,
+            written: own.written.filter(|_| reports_written),
+            ..own
         }
+    }
+
+    /// See [`State::required_stage`].
+    pub(crate) fn required_stage(&self) -> Option<Stage> {
+        self.state.lock().required_stage()
     }
 
     pub(super) fn is_start_recorded(&self) -> bool {
@@ -294,21 +350,18 @@ impl Durability {
             pressure.suspend();
         }
         // Responses on two connections can overtake each other.
-        let before = followers
-            .get(&follower)
-            .and_then(|(it, _)| it.synced)
-            .filter(|_| report.synced.is_some());
-        followers.insert(
-            follower,
-            (DiskReport { synced: report.synced.max(before), ..report }, Instant::now()),
-        );
+        let before = followers.get(&follower).filter(|_| report.synced.is_some());
+        let before = before.map(|(it, _)| *it).unwrap_or_default();
+        let synced = report.synced.max(before.synced);
+        let written = report.written.max(before.written);
+        followers.insert(follower, (DiskReport { synced, written, ..report }, Instant::now()));
     }
 
     /// Returns true if a follower's acknowledgement of this entry, which this leader has appended, may count.
     pub(crate) fn may_count(&self, follower: ReplicaId, entry: LogId) -> bool {
         let state = self.state.lock();
-        state.persistence.enforced != PersistenceMode::Always
-            || state.followers.get(&follower).is_some_and(|(it, _)| it.contains(position(entry)))
+        let Some(stage) = state.commit_stage() else { return true };
+        state.followers.get(&follower).is_some_and(|(it, _)| it.contains(position(entry), stage))
             || self.applier.applied() >= Some(entry)
     }
 
@@ -339,11 +392,16 @@ impl Durability {
                 || self.state.lock().followers.values().any(defers))
     }
 
-    /// Waits until a file has the log up to this entry, or persistence is off.
-    pub(crate) async fn wait_synced(&self, entry: Option<LogId>) {
+    /// Waits until the log up to this entry has reached the stage, or persistence is off.
+    pub(crate) async fn wait_for(&self, entry: Option<LogId>, stage: Stage) {
         let mut reports = self.own.subscribe();
         let _is_open =
-            reports.wait_for(|it| it.synced >= entry.map(position) || !self.is_on()).await;
+            reports.wait_for(|it| it.end(stage) >= entry.map(position) || !self.is_on()).await;
+    }
+
+    pub(crate) async fn wait_until_off(&self) {
+        let mut reports = self.own.subscribe();
+        let _is_open = reports.wait_for(|_| !self.is_on()).await;
     }
 
     /// As [`Self::sync`], but also returns if the disk fails or hangs.
@@ -369,7 +427,7 @@ impl Durability {
         self.state.lock().appends_until = Some(Instant::now() + APPENDING_TIME);
     }
 
-    /// As [`Self::wait_synced`], and syncs at once. That needs a new file if the log lacks changes since the last one.
+    /// Syncs the log up to this entry at once, and waits for it. That needs a new file if the log lacks changes since the last one.
     pub(crate) async fn sync(&self, entry: Option<LogId>) {
         {
             let mut state = self.state.lock();
@@ -377,7 +435,7 @@ impl Durability {
         }
         self.appended.notify_one();
         self.requested.notify_one();
-        self.wait_synced(entry).await;
+        self.wait_for(entry, Stage::Synced).await;
     }
 }
 
@@ -396,9 +454,7 @@ impl RaftReplica {
         if old == new {
             return;
         }
-        self.log().wait_for_sync(
-            (new.enforced == PersistenceMode::Always).then_some(self.spec().replica),
-        );
+        self.adopt_commit_stage(&state);
         state.changed_at = self.log().last_log_id().map(position);
         durability.is_on.store(new.is_on(), Ordering::SeqCst);
         if !new.is_on() || old.since != new.since {
@@ -409,6 +465,12 @@ impl RaftReplica {
         }
         durability.appended.notify_one();
         durability.requested.notify_one();
+    }
+
+    /// Lets the appends of this replica as a leader wait for its file if commits need that, or for its noted position.
+    pub(super) fn adopt_commit_stage(&self, state: &State) {
+        let waits = state.commit_stage().is_some() || self.noted.get().is_some();
+        self.log().wait_for_sync(waits.then_some(self.spec().replica));
     }
 
     /// Returns true if this replica has begun its generation, and no voter has a file of it.
@@ -473,17 +535,18 @@ impl RaftReplica {
         let own = self.durability.report();
         let config = Arc::clone(&self.raft().metrics().borrow_watched().membership_config);
         let followers = &self.durability.state.lock().followers;
+        let is_synced = |report: &DiskReport| report.contains(entry, Stage::Synced);
         let has_entry = |id: &&ReplicaId| match **id == self.spec().replica {
-            true => own.contains(entry),
-            false => followers.get(id).is_some_and(|(it, _)| it.contains(entry)),
+            true => is_synced(&own),
+            false => followers.get(id).is_some_and(|(it, _)| is_synced(it)),
         };
         let mut halves = config.membership().get_joint_config().iter();
         if halves.any(|half| 2 * half.iter().filter(has_entry).count() <= half.len()) {
             return (false, 0);
         }
         (
-            own.is_appending && own.contains(entry),
-            followers.values().filter(|(it, _)| it.contains(entry)).count(),
+            own.is_appending && is_synced(&own),
+            followers.values().filter(|(it, _)| is_synced(it)).count(),
         )
     }
 

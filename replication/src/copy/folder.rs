@@ -263,6 +263,16 @@ impl Folder {
         self.changes.watch(self.run(work)).await
     }
 
+    /// As [`Self::run_watched`], for [`Disk::run_append`].
+    pub(super) async fn run_append<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> T {
+        let (sender, result) = oneshot::channel();
+        self.changes.watch(self.disk.run_append(Box::new(|| drop(sender.send(work()))))).await;
+        result.await.expect("the work has run")
+    }
+
     /// Returns true if the disk works, but a recent change has taken long.
     pub fn is_slow(&self) -> bool {
         self.changes.is_slow()

@@ -157,6 +157,17 @@ pub(super) enum Record {
 }
 
 impl Record {
+    /// An estimate of its encoded size.
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Self::Piece(_, bytes) | Self::SnapshotEntry(_, bytes) | Self::Excerpt(_, bytes) => {
+                bytes.len() + 32
+            }
+            Self::Entry(entry) => crate::log::entry_bytes(entry),
+            _ => 32,
+        }
+    }
+
     fn encode(&self, out: &mut BytesMut) {
         let (kind, index) = match *self {
             Self::Header(_) => (1, None),
@@ -220,14 +231,7 @@ impl BatchEncoder {
 
     /// The next bytes of the file.
     pub(super) fn encode(&mut self, records: &[Record]) -> BytesMut {
-        let size = |record: &Record| match record {
-            Record::Piece(_, bytes)
-            | Record::SnapshotEntry(_, bytes)
-            | Record::Excerpt(_, bytes) => bytes.len() + 32,
-            Record::Entry(entry) => crate::log::entry_bytes(entry),
-            _ => 32,
-        };
-        let size = records.iter().map(size).sum();
+        let size = records.iter().map(Record::bytes).sum();
         self.encode_with(size, |out| records.iter().for_each(|record| record.encode(out)))
     }
 

@@ -84,7 +84,7 @@ pub(super) fn write(folder: &Folder, name: &str, content: &[u8]) -> io::Result<(
     let disk = &folder.disk;
     let half = file_with_records(content);
     let new = format!("{name}{NEW_SUFFIX}");
-    let mut file = disk.create(&new)?;
+    let file = disk.create(&new)?;
     file.append(&half.repeat(2))?;
     folder.changes.record_progress();
     file.sync()?;

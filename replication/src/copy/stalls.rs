@@ -65,6 +65,11 @@ impl Changes {
         (silence >= CHANGE_TIME_MAX || time >= HANG_TIME).then_some(time)
     }
 
+    /// Returns true if no change is in progress, and the recent ones were fast.
+    pub(super) fn is_idle(&self) -> bool {
+        self.starts.lock().is_empty() && !self.is_slow()
+    }
+
     pub(super) fn hangs(&self) -> bool {
         self.stalled_for() >= Some(HANG_TIME)
     }

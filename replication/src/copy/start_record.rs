@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use scatterhoard_ring::{Epoch, NodeId};
 
 use super::Folder;
+use super::durability::Stage;
 use super::node_file::NodeFile;
 use super::states::Bootstrap;
 use crate::replica::{RaftReplica, position};
@@ -125,7 +126,7 @@ impl RaftReplica {
                     self.durability.try_sync(Some(entry.log_id)).await;
                     self.log().record_synced(Some(position(entry.log_id)));
                 } else {
-                    self.durability.wait_synced(Some(entry.log_id)).await;
+                    self.durability.wait_for(Some(entry.log_id), Stage::Synced).await;
                 }
             }
             index += 1;

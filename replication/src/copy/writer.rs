@@ -6,15 +6,18 @@
 //! In the mode `snapshot`, a complete file *rests*: it gets entries or [excerpts](super::excerpts) only when somebody waits for them.
 //! [`super::states`] has all states and transitions.
 
+mod appending;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use scatterhoard_ring::{ClusterMap, Feature, GroupId, PersistenceMode, SlotRange};
-use tokio::time::{Instant, sleep, timeout_at};
-use tracing::{error, info, warn};
+use tokio::time::{Instant, sleep};
+use tracing::{error, info};
 
+use self::appending::Syncing;
 use super::durability::{CHECK_INTERVAL, DiskReport};
 use super::format::Record;
 use super::open_file::OpenFile;
@@ -26,10 +29,6 @@ use crate::raft::{LeaderId, LogId, SnapshotMeta};
 use crate::replica::position;
 use crate::{ClusterMapWatch, RaftReplica};
 
-/// In the mode `everysec`: the pause after a write to the file, and so the loss if only the process is killed.
-const WRITE_PAUSE: Duration = Duration::from_millis(10);
-/// In the mode `everysec`: the interval between syncs. The rest of the promised time is for the disk.
-const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 /// In the mode `snapshot`: the pause after a snapshot, or ten times its duration if that is longer. A
 /// [`SavePolicy`](super::SavePolicy) may shorten it.
 pub const SNAPSHOT_PAUSE_MIN: Duration = Duration::from_secs(60);
@@ -168,8 +167,13 @@ impl Writer<'_> {
             let Some(map) = maps.borrow_and_update().clone() else { return };
             self.group.set_persistence(map.persistence);
             let durability = &self.group.durability;
-            durability.state.lock().excerpts.are_allowed = map.versions.allows(Feature::Excerpts);
-            durability.state.lock().reports_load = map.versions.allows(Feature::DiskLoad);
+            {
+                let mut state = durability.state.lock();
+                state.excerpts.are_allowed = map.versions.allows(Feature::Excerpts);
+                state.reports_load = map.versions.allows(Feature::DiskLoad);
+                state.reports_written = map.versions.allows(Feature::WrittenEnds);
+                state.is_alone = map.members.len() == 1;
+            }
             durability.holds_writes.store(map.holds_writes(self.header.group), Ordering::Relaxed);
             // Members may have left, or the mode may be weaker.
             durability
@@ -201,7 +205,7 @@ impl Writer<'_> {
         }
         tokio::join!(biased; self.append_entries(), self.write_snapshots());
         let durability = &self.group.durability;
-        self.flush(Duration::ZERO, Instant::now()).await;
+        self.flush(&mut *durability.output.lock().await, Syncing::Now).await;
         if !durability.is_discarded() {
             self.forget_deleted_file().await;
         }
@@ -288,7 +292,7 @@ impl Writer<'_> {
         output.supersede();
         // Excerpts wait for the new file, but entries do not.
         let kept = Some(output).filter(|it| !it.is_appending());
-        self.write_queued(&mut new, true).await?;
+        self.write_queued(&mut new, Syncing::Now).await?;
         new.file.commit().await?;
         let mut output = match kept {
             Some(output) => output,
@@ -296,7 +300,7 @@ impl Writer<'_> {
         };
         let file = Arc::clone(new.file.listed());
         // The old file may have got entries meanwhile, and the leader may have counted them.
-        self.write_queued(&mut new, true).await.inspect_err(|_| file.set_obsolete())?;
+        self.write_queued(&mut new, Syncing::Now).await.inspect_err(|_| file.set_obsolete())?;
         self.folder.replace_files(self.header.replica, file.number);
         // The tap has prevented unlogged writes since the first piece.
         self.group.durability.unlogged_count.store(0, Ordering::Relaxed);
@@ -304,7 +308,9 @@ impl Writer<'_> {
         if !self.needs_entries(&file) {
             output.rest();
         }
-        self.update_report(|it| (it.is_appending, it.has_failed) = (output.is_appending(), false));
+        self.update_report(|it| {
+            (it.is_appending, it.has_failed, it.written) = (output.is_appending(), false, None);
+        });
         self.publish(&file);
         let (first_bytes, state_bytes) =
             (file.bytes(), self.group.state_machine().expanded_bytes());
@@ -345,80 +351,6 @@ impl Writer<'_> {
             self.report_state(&output);
             durability.appended.notify_one();
         }
-    }
-
-    /// Writes the entries that are queued now.
-    async fn write_queued(
-        &self,
-        Tail { file, tap }: &mut Tail,
-        needs_sync: bool,
-    ) -> Result<(), Failure> {
-        // Before the entries are taken: otherwise they might have been replaced, and their successors applied.
-        let applied = self.group.durability.applier.applied().map_or(0, |it| it.index);
-        let last = tap.last_index()?.unwrap_or(0);
-        loop {
-            let (entries, has_more) = tap.take(last)?;
-            let applied = (!entries.is_empty()).then_some(Record::Applied(applied));
-            let records = entries.into_iter().map(Record::Entry).chain(applied).collect();
-            match (has_more, needs_sync) {
-                (true, _) => file.write(records).await?,
-                (false, true) => break file.write_and_sync(records).await?,
-                (false, false) => break file.write(records).await?,
-            }
-        }
-        if tap.last_index() != Ok(None) {
-            self.group.durability.appended.notify_one();
-        }
-        Ok(())
-    }
-
-    /// Appends to the current file until the replica is closed.
-    async fn append_entries(&self) {
-        let durability = &self.group.durability;
-        let (mut synced_at, mut is_synced) = (Instant::now(), true);
-        while !self.is_closed() {
-            let appended = durability.closed.run_until_cancelled(durability.appended.notified());
-            if is_synced {
-                appended.await;
-            } else {
-                let _is_due = timeout_at(synced_at + SYNC_INTERVAL, appended).await;
-            }
-            self.resume().await;
-            let (before, start) = (durability.report().synced, Instant::now());
-            let is_lazy =
-                self.mode() != PersistenceMode::Always && durability.state.lock().wanted <= before;
-            is_synced =
-                self.flush(if is_lazy { SYNC_INTERVAL } else { Duration::ZERO }, synced_at).await;
-            if durability.report().synced != before {
-                synced_at = start;
-            }
-            if is_lazy {
-                sleep(WRITE_PAUSE).await;
-            }
-        }
-    }
-
-    /// Writes the queued entries, and syncs if the interval has passed. Returns false if a sync is still needed.
-    async fn flush(&self, sync_interval: Duration, synced_at: Instant) -> bool {
-        let mut output = self.group.durability.output.lock().await;
-        let Some(tail) = output.tail() else { return true };
-        let result = self.write_queued(tail, synced_at.elapsed() >= sync_interval).await;
-        self.publish(tail.file.listed());
-        if result.is_ok() && (self.needs_entries(tail.file.listed()) || !tail.file.is_synced()) {
-            return tail.file.is_synced();
-        }
-        if matches!(result, Err(Failure::Interrupted(Interrupted::TooSlow))) {
-            let path = self.folder.path(&tail.file.listed().name);
-            warn!(path = %path.display(), "the disk is too slow for the writes; starting a new file. Use a faster disk, or the mode snapshot");
-        }
-        match result {
-            Ok(()) => output.rest(),
-            Err(Failure::Disk(_)) => output.fail(),
-            Err(Failure::Interrupted(_)) => output.close(),
-        }
-        self.report_state(&output);
-        self.group.durability.requested.notify_one();
-        true
     }
 
     /// Writes a new file whenever one is due, until the replica is closed.
@@ -489,7 +421,7 @@ impl Writer<'_> {
     async fn forget_deleted_file(&self) {
         let Some(deleted) = self.current.lock().take_if(|it| it.file.is_gone()) else { return };
         self.group.durability.output.lock().await.close();
-        self.update_report(|it| (it.synced, it.is_appending) = (None, false));
+        self.update_report(|it| (it.synced, it.written, it.is_appending) = (None, None, false));
         let problem = "deleted while this node runs; keep other programs out of its folder";
         self.folder.record_error(&FileError::new(&*self.folder.disk, &deleted.file.name, problem));
     }

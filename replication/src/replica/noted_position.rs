@@ -41,16 +41,26 @@ impl NotedPosition {
 }
 
 impl RaftReplica {
-    /// Returns the task that notes the positions until the replica stops. Call it before the log gets an entry.
+    fn begin_noting(&self) -> Arc<NotedPosition> {
+        let noted = Arc::clone(self.noted.get_or_init(Arc::default));
+        self.log.wait_for_sync(Some(self.spec.replica));
+        noted
+    }
+
+    /// Returns the task that notes the positions from the end of persistence until the replica stops. Call it before the log gets an
+    /// entry.
     pub(crate) fn note_positions(
         self: Arc<Self>,
         write: PositionWriter,
         maps: ClusterMapWatch,
     ) -> impl Future<Output = ()> + Send {
-        let noted = Arc::clone(self.noted.get_or_init(Arc::default));
-        self.log.wait_for_sync(Some(self.spec.replica));
+        if !self.durability.is_on() {
+            self.begin_noting();
+        }
         let stop = self.stop_token.clone();
         let noting = async move {
+            self.durability.wait_until_off().await;
+            let noted = self.begin_noting();
             loop {
                 let end = self.log.last_log_id().map(position);
                 if let Some(end) = end {

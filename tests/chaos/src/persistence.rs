@@ -10,9 +10,6 @@ use parking_lot::Mutex;
 
 use crate::resp::{Connection, Value};
 
-/// The promise of `everysec`.
-const LOSS_MAX: Duration = Duration::from_secs(2);
-
 /// Pause after a successful save: short enough that most crashes follow a new one.
 const SAVE_PAUSE: Duration = Duration::from_secs(5);
 
@@ -27,7 +24,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub enum Mode {
     /// A crash loses nothing
     Always,
-    /// A crash of a majority may lose the last 2 s of writes
+    /// A killed process loses nothing, and only a power cut would
     Everysec,
     /// A crash of a majority may lose the writes after the last SAVE
     Snapshot,
@@ -42,12 +39,10 @@ impl Mode {
         }
     }
 
-    /// Returns [`Crash::durable_until`], or `None` if no write may be lost. All partitions have accepted writes until
-    /// `written_until`.
-    pub(crate) fn durable_until(self, written_until: Duration, saves: &Saves) -> Option<Duration> {
+    /// Returns [`Crash::durable_until`], or `None` if no write may be lost.
+    pub(crate) fn durable_until(self, saves: &Saves) -> Option<Duration> {
         match self {
-            Self::Always => None,
-            Self::Everysec => Some(written_until.saturating_sub(LOSS_MAX)),
+            Self::Always | Self::Everysec => None,
             Self::Snapshot => Some(saves.last().unwrap_or_default()),
         }
     }

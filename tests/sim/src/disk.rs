@@ -37,6 +37,8 @@ const STALL_INTERVAL: Duration = Duration::from_millis(50);
 pub enum DiskFault {
     /// No work completes.
     Stalled,
+    /// Only appends complete, as in the cache of a device that hangs.
+    SyncsStalled,
     /// Every change fails.
     ReadOnly,
     /// Writes fail after a random part of their bytes.
@@ -79,6 +81,8 @@ struct State {
     sets: BTreeMap<String, SimDisk>,
     rng: StdRng,
     latency: Range<Duration>,
+    /// That of appends without a sync.
+    append_latency: Range<Duration>,
     capacity_bytes: u64,
     fault: Option<DiskFault>,
     limit: Option<Arc<OperationLimit>>,
@@ -121,6 +125,7 @@ impl SimDisk {
             sets: BTreeMap::new(),
             rng: StdRng::seed_from_u64(seed),
             latency: LATENCY,
+            append_latency: LATENCY,
             capacity_bytes: CAPACITY_BYTES,
             fault: None,
             limit: None,
@@ -139,7 +144,8 @@ impl SimDisk {
     }
 
     /// Another disk with the least content that a power cut would leave. This draws no random number.
-    pub(super) fn synced_part(&self) -> Self {
+    #[must_use]
+    pub fn synced_part(&self) -> Self {
         let copy = Self::new(0);
         copy.0.lock().files = self.0.lock().files.synced_part();
         copy
@@ -152,10 +158,12 @@ impl SimDisk {
 
     /// Delays each piece of work by up to this time.
     pub fn slow_down(&self, latency_max: Duration) {
-        self.0.lock().latency = Duration::ZERO..latency_max;
+        let mut state = self.0.lock();
+        state.latency = Duration::ZERO..latency_max;
+        state.append_latency = state.latency.clone();
     }
 
-    /// Delays each piece of work by exactly this time.
+    /// Delays each piece of work by exactly this time, except appends without a sync.
     pub fn set_latency(&self, latency: Duration) {
         self.0.lock().latency = latency..latency;
     }
@@ -169,7 +177,7 @@ impl SimDisk {
     /// Ends the fault, and restores speed and size.
     pub fn repair(&self) {
         let mut state = self.0.lock();
-        (state.fault, state.latency) = (None, LATENCY);
+        (state.fault, state.latency, state.append_latency) = (None, LATENCY, LATENCY);
         state.capacity_bytes = CAPACITY_BYTES;
     }
 
@@ -253,19 +261,21 @@ impl SimDisk {
             Some(_) | None => Ok(state),
         }
     }
-}
 
-impl Disk for SimDisk {
-    fn run(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
-        let latency = {
-            let State { latency, rng, .. } = &mut *self.0.lock();
-            latency.start + latency.end.saturating_sub(latency.start).mul_f64(rng.random())
-        };
+    /// Runs the work after a random time in this range, and after the end of these faults.
+    fn run_after(
+        &self,
+        latency: Range<Duration>,
+        stalls: &'static [DiskFault],
+        work: Box<dyn FnOnce() + Send>,
+    ) -> BoxFuture<'static, ()> {
+        let share = self.0.lock().rng.random();
+        let latency = latency.start + latency.end.saturating_sub(latency.start).mul_f64(share);
         let state = Arc::clone(&self.0);
         // A task, because the work of a real disk goes on when its future is dropped.
         let task = tokio::spawn(async move {
             tokio::time::sleep(latency).await;
-            while state.lock().fault == Some(DiskFault::Stalled) {
+            while state.lock().fault.is_some_and(|it| stalls.contains(&it)) {
                 tokio::time::sleep(STALL_INTERVAL).await;
             }
             work();
@@ -277,6 +287,18 @@ impl Disk for SimDisk {
                 std::future::pending::<()>().await;
             }
         })
+    }
+}
+
+impl Disk for SimDisk {
+    fn run(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        let latency = self.0.lock().latency.clone();
+        self.run_after(latency, &[DiskFault::Stalled, DiskFault::SyncsStalled], work)
+    }
+
+    fn run_append(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        let latency = self.0.lock().append_latency.clone();
+        self.run_after(latency, &[DiskFault::Stalled], work)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -372,7 +394,7 @@ struct SimFile {
 }
 
 impl DiskFile for SimFile {
-    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn append(&self, bytes: &[u8]) -> io::Result<()> {
         let mut state = self.disk.begin_change()?;
         let free = state.free_bytes() as usize;
         let (length, result) = match state.fail_if(DiskFault::Writes) {
@@ -384,7 +406,7 @@ impl DiskFile for SimFile {
         result
     }
 
-    fn sync(&mut self) -> io::Result<()> {
+    fn sync(&self) -> io::Result<()> {
         let mut state = self.disk.begin_change()?;
         let result = match state.fault.take_if(|it| *it == DiskFault::OneSync && self.is_partition)
         {

@@ -108,7 +108,7 @@ impl Scenario {
 
     fn end(&mut self, nodes: &[usize], outage: Outage) {
         self.cluster.end_processes(nodes, outage);
-        if outage != Outage::Stop {
+        if outage == Outage::PowerCut || outage == Outage::Kill && self.mode != EverySecond {
             self.allow_loss(self.cluster.elapsed());
         }
     }

@@ -16,6 +16,8 @@ pub(super) struct Voter {
     pub(super) report: DiskReport,
     /// The age of the oldest entry that the mode requires in its file, and that it has not synced.
     pub(super) lag: Option<Duration>,
+    /// True if an entry has not reached the stage in its file that the mode requires for a write.
+    pub(super) lacks_stage: bool,
     /// True if the report is recent.
     pub(super) responds: bool,
 }
@@ -29,6 +31,9 @@ pub(super) struct Decision {
     pub(super) is_behind: bool,
     /// True if proposals or commits wait for disks, and not for absent nodes.
     pub(super) waits_for_disks: bool,
+    /// In the mode `everysec`: true if no majority has written the whole log.
+    pub(super) lacks_writes: bool,
+    pub(super) has_quorum: bool,
 }
 
 /// `halves`: the voters of each half of the membership. `behind_for`: the time for which no write could be proposed.
@@ -57,12 +62,14 @@ pub(super) fn decide(
         } else {
             (!has_majority(&|it| !it.report.is_low_on_space)).then_some(DiskProblem::LowOnSpace)
         };
-    let delays_commits = mode == PersistenceMode::Always && lag.is_some();
+    let delays_commits = !has_majority(&|it| !it.lacks_stage);
     Decision {
         problem,
         lag,
         is_behind,
         waits_for_disks: has_quorum && (is_behind || delays_commits),
+        lacks_writes: delays_commits && mode == PersistenceMode::EverySecond,
+        has_quorum,
     }
 }
 
@@ -78,7 +85,8 @@ mod tests {
             ..DiskReport::default()
         };
         let is_late = matches!(name, "slow" | "hanging" | "failed" | "absent");
-        Voter { report, lag: is_late.then_some(PROPOSAL_LAG_MAX), responds: name != "absent" }
+        let lag = is_late.then_some(PROPOSAL_LAG_MAX);
+        Voter { report, lag, lacks_stage: false, responds: name != "absent" }
     }
 
     #[test]

@@ -533,8 +533,7 @@ impl<'a, 'b> Nemesis<'a, 'b> {
 
     /// The loss that the mode permits if a majority has just been killed.
     fn permitted_loss(&self) -> Option<Crash> {
-        let written_until = self.workload.last_writes()?.all_written_until();
-        let durable_until = self.options.mode?.durable_until(written_until, self.saves)?;
+        let durable_until = self.options.mode?.durable_until(self.saves)?;
         Some(Crash { durable_until, at: self.workload.begun().elapsed() })
     }
 

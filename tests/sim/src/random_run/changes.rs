@@ -116,7 +116,7 @@ impl Changes {
         let outage = [Outage::Kill, Outage::PowerCut].choose(&mut self.rng).expect("there are two");
         self.cluster.end_processes(&nodes, *outage);
         self.cluster.count("outages at events");
-        if self.mode == Some(EverySecond) {
+        if self.mode == Some(EverySecond) && *outage == Outage::PowerCut {
             let now = self.cluster.elapsed();
             self.appenders.allow_loss(now.saturating_sub(LOSS_MAX)..=now);
         }

@@ -20,8 +20,9 @@ use crate::{Appenders, DiskFault, Outage, ProcessState};
 /// The promise of `everysec`.
 const LOSS_MAX: Duration = Duration::from_secs(2);
 
-const FAULTS: [DiskFault; 6] = [
+const FAULTS: [DiskFault; 7] = [
     DiskFault::Stalled,
+    DiskFault::SyncsStalled,
     DiskFault::ReadOnly,
     DiskFault::Writes,
     DiskFault::Syncs,
@@ -169,6 +170,7 @@ impl RandomRun {
         let (leaving, mut changes) = self.begin_change(true);
         changes.extend(has_faults.then_some("faults of disks"));
         changes.extend(is_slow.then_some("back pressure"));
+        let mut has_cut = false;
         for round in 0..self.rng.random_range(1..=3) {
             let mut nodes = if round == 0 && mode != Always || self.rng.random() {
                 self.cluster.nodes()
@@ -179,9 +181,12 @@ impl RandomRun {
                 nodes.retain(|&node| Some(node) != leaving);
             }
             let operations_count_max = if round == 0 && leaving.is_some() { 10 } else { 200 };
-            let at = self.end_at_random_operation(&nodes, operations_count_max);
+            let outage = if self.rng.random_ratio(1, 3) { Outage::Kill } else { Outage::PowerCut };
+            let at = self.end_at_random_operation(&nodes, outage, operations_count_max);
+            has_cut |= outage == Outage::PowerCut;
             self.count_overlaps("an outage", &std::mem::replace(&mut changes, vec!["a recovery"]));
             match mode {
+                EverySecond if !has_cut && !has_faults => {}
                 EverySecond if is_slow => self.outage_clients.allow_loss_before_wait(at),
                 // A failed disk loses the last writes before the rejections, however long these have lasted. A later
                 // round can lose the writes that a kill has left in the page cache, but these are in its period.
@@ -206,8 +211,12 @@ impl RandomRun {
     }
 
     /// Returns the time of the outage.
-    fn end_at_random_operation(&mut self, nodes: &[usize], operations_count_max: u64) -> Duration {
-        let outage = if self.rng.random_ratio(1, 3) { Outage::Kill } else { Outage::PowerCut };
+    fn end_at_random_operation(
+        &mut self,
+        nodes: &[usize],
+        outage: Outage,
+        operations_count_max: u64,
+    ) -> Duration {
         self.cluster.plan_outage(
             nodes,
             outage,

@@ -2,7 +2,7 @@
 
 use scatterhoard_check::failure::Failure::Durability;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_sim::DiskFault::{NewPartitionFiles, Stalled};
+use scatterhoard_sim::DiskFault::{NewPartitionFiles, Stalled, SyncsStalled};
 use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
 use scatterhoard_sim::{Cluster, Port, ProcessState, SimDisk, Traffic};
 
@@ -113,7 +113,7 @@ fn a_waiting_cluster_names_the_setting_that_lets_it_continue() {
 fn stall_followers(cluster: &mut Cluster) -> usize {
     cluster.wait(SECOND);
     let leader = cluster.leader_of("k");
-    ALL.into_iter().filter(|&it| it != leader).for_each(|it| cluster.disk(it).fail(Stalled));
+    ALL.into_iter().filter(|&it| it != leader).for_each(|it| cluster.disk(it).fail(SyncsStalled));
     cluster.set("k", "v").acked();
     leader
 }

@@ -54,7 +54,7 @@ fn lost_fencing_tokens_are_not_issued_again_after_the_clocks_were_set_back() {
         for days in [365, 365, 0, 0] {
             it.cluster.wait(4 * SECOND);
             if mode != Always {
-                nodes.iter().for_each(|&node| it.cluster.disk(node).fail(DiskFault::Stalled));
+                nodes.iter().for_each(|&node| it.cluster.disk(node).fail(DiskFault::SyncsStalled));
                 it.cluster.wait(SECOND);
             }
             let before = token(&mut it.cluster);

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use scatterhoard_node::storage::Disk as _;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_sim::DiskFault::{NewPartitionFiles, OneSync, ReadOnly, Stalled, Syncs, Writes};
+use scatterhoard_sim::DiskFault::{
+    NewPartitionFiles, OneSync, ReadOnly, Stalled, Syncs, SyncsStalled, Writes,
+};
 use scatterhoard_sim::Outage::{PowerCut, Stop};
 use scatterhoard_sim::{ProcessState, SimDisk};
 
@@ -37,7 +39,7 @@ impl Scenario {
 fn the_simulated_disk_loses_tears_and_reorders_only_unsynced_changes() {
     let mut seen = BTreeSet::new();
     for disk in (0..100).map(SimDisk::new) {
-        let mut file = disk.create("old").unwrap();
+        let file = disk.create("old").unwrap();
         file.append(&[1; 100]).and(file.sync()).and(disk.sync_folder()).unwrap();
         file.append(&[2; 100]).and(disk.rename("old", "new")).and(disk.create("second")).unwrap();
         assert!(disk.lose_power());
@@ -95,7 +97,7 @@ fn everysec_loses_at_most_two_seconds_of_writes_however_long_the_disks_stall() {
     for count in [1, 3] {
         let mut it = Scenario::new(count, EverySecond);
         let start = it.cluster.elapsed();
-        (1..=count).for_each(|node| it.cluster.disk(node).fail(Stalled));
+        (1..=count).for_each(|node| it.cluster.disk(node).fail(SyncsStalled));
         it.cluster.wait(15 * SECOND);
         it.appenders.allow_loss(start - SECOND..=it.cluster.elapsed());
         let lost = it.verify_after_power_cut();

@@ -4,7 +4,7 @@ use scatterhoard_check::failure::Failure::{Durability, History, Liveness};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::ClusterVersion;
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Snapshot};
-use scatterhoard_sim::DiskFault::{NewPartitionFiles, Stalled};
+use scatterhoard_sim::DiskFault::{NewPartitionFiles, Stalled, SyncsStalled};
 use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
 use scatterhoard_sim::{Cluster, Port, ProcessState, SimDisk};
 use scatterhoard_store::Policy;
@@ -295,11 +295,14 @@ fn waitaof_does_not_confirm_a_write_from_before_a_recovery() {
     let other = cluster.nodes().into_iter().find(|node| !voters.contains(node)).unwrap();
     let [writer, idle] = [(); 2].map(|()| cluster.open_connection(other, Port::AnyKey));
     assert_eq!(cluster.send_command(&idle, "SET early 1\nWAITAOF 1 2 0"), "OK\n[1 2]");
-    voters.iter().for_each(|&node| cluster.disk(node).fail(Stalled));
+    voters.iter().for_each(|&node| cluster.disk(node).fail(SyncsStalled));
     assert_eq!(cluster.send_command(&writer, "SET k lost"), "OK");
+    let disks = Vec::from_iter(voters.iter().map(|&node| cluster.disk(node).synced_part()));
     cluster.end_processes(&voters, PowerCut);
-    voters.iter().for_each(|&node| cluster.disk(node).repair());
-    voters.iter().for_each(|&node| cluster.restart(node));
+    for (&node, disk) in voters.iter().zip(disks) {
+        cluster.mount(node, Some(disk));
+        cluster.restart(node);
+    }
     cluster.wait_stable();
     let replies = cluster.send_command(&writer, "GET k\nSET l 1\nWAITAOF 1 2 0\nWAITAOF 1 2 0");
     assert_eq!(replies, "nil\nOK\n[0 0]\n[0 0]", "{Durability}");

@@ -3,8 +3,8 @@
 use scatterhoard_check::failure::Failure::{Durability, Liveness};
 use scatterhoard_replication::failpoints::Failpoint;
 use scatterhoard_ring::PersistenceMode::{self, Always, EverySecond};
-use scatterhoard_sim::DiskFault::Stalled;
-use scatterhoard_sim::Outage::{PowerCut, Stop};
+use scatterhoard_sim::DiskFault::{Stalled, SyncsStalled};
+use scatterhoard_sim::Outage::{Kill, PowerCut, Stop};
 use scatterhoard_sim::{Cluster, Connection, Port, Task};
 
 use super::{ALL, MODES, SECOND, Scenario, builder, sample, seed, send};
@@ -53,7 +53,7 @@ impl Writers {
     /// Stalls the disks of a majority, and leaves them an entry that they cannot sync.
     fn stall_majority(&mut self) {
         (1..=self.cluster.nodes_count() / 2 + 1)
-            .for_each(|node| self.cluster.disk(node).fail(Stalled));
+            .for_each(|node| self.cluster.disk(node).fail(SyncsStalled));
         let connection = self.cluster.open_connection(1, Port::AnyKey);
         self.cluster.spawn_command(&connection, "EXPIRE n 1000");
         self.cluster.wait(2 * SECOND);
@@ -183,7 +183,7 @@ fn a_freeze_counts_against_the_permitted_loss() {
     let mut cluster = builder(1, EverySecond).partitions(1).build(seed());
     let connection = cluster.open_connection(1, Port::AnyKey);
     cluster.wait(SECOND);
-    cluster.disk(1).fail(Stalled);
+    cluster.disk(1).fail(SyncsStalled);
     assert_eq!(cluster.send_command(&connection, "INCR n"), "1");
     cluster.pause_at(1, Failpoint::BeforeReply);
     let second = cluster.spawn_command(&connection, "INCR n");
@@ -213,12 +213,46 @@ fn a_power_cut_during_back_pressure_loses_no_more_than_the_mode_allows() {
 }
 
 #[test]
+fn a_kill_of_all_nodes_loses_no_acknowledged_write_in_the_mode_everysec() {
+    for count in [1, 2, 3] {
+        let mut it = Scenario::new(count, EverySecond);
+        let nodes = it.cluster.nodes();
+        for fault in [None, Some(SyncsStalled), Some(Stalled)] {
+            fault.inspect(|&fault| nodes.iter().for_each(|&at| it.cluster.disk(at).fail(fault)));
+            it.cluster.wait(SECOND / 3);
+            it.end(&nodes, Kill);
+            nodes.iter().for_each(|&node| it.cluster.disk(node).repair());
+            it.start(&nodes);
+            it.verify();
+        }
+    }
+}
+
+#[test]
+fn one_hanging_disk_of_three_delays_no_write_in_the_mode_everysec() {
+    let mut cluster = builder(3, EverySecond).partitions(1).build(seed());
+    let leader = cluster.leader_of("n");
+    let connection = cluster.open_connection(leader, Port::AnyKey);
+    for node in ALL {
+        cluster.disk(node).fail(Stalled);
+        for _ in 0..40 {
+            let write = cluster.spawn_command(&connection, "INCR n");
+            cluster.wait(SECOND / 12);
+            assert!(write.is_done(), "{Liveness} a write waits for the disk of n{node}");
+        }
+        cluster.disk(node).repair();
+        cluster.wait(SECOND);
+    }
+    assert_eq!(cluster.send_command(&connection, "GET n"), "120");
+}
+
+#[test]
 fn a_receipt_acknowledges_no_write_beyond_the_permitted_loss() {
     let mut cluster = builder(3, EverySecond).partitions(1).build(seed());
     let leader = cluster.leader_of("n");
     let connection = cluster.open_connection(leader % 3 + 1, Port::AnyKey);
     cluster.wait(SECOND);
-    ALL.into_iter().for_each(|node| cluster.disk(node).fail(Stalled));
+    ALL.into_iter().for_each(|node| cluster.disk(node).fail(SyncsStalled));
     assert_eq!(cluster.send_command(&connection, "INCR n"), "1");
     cluster.wait(SECOND);
     cluster.hold_tasks_at(leader, Failpoint::BeforeReply);
