@@ -17,6 +17,10 @@ pub(crate) fn listed(map: &ClusterMap) -> impl Iterator<Item = (NodeId, SocketAd
 /// The peer address of this node, compared with the map in its folder.
 pub(crate) struct OwnAddress {
     is_new: bool,
+    /// True while `--join` has other nodes than when this folder was last admitted.
+    has_other_list: AtomicBool,
+    /// True while that list also has a new address, and omits a member. The node may then be a copy at a reused address.
+    replaces_member: AtomicBool,
     has_reached_cluster: AtomicBool,
 }
 
@@ -30,17 +34,28 @@ impl OwnAddress {
     pub(crate) fn new(shared: &Shared) -> Self {
         let saved = shared.cluster_map.newest();
         let is_new = saved.is_some_and(|map| !is_recorded(&map, shared.endpoints.peer));
-        Self { is_new, has_reached_cluster: false.into() }
+        let [has_other_list, replaces_member, has_reached_cluster] = [(); 3].map(|()| false.into());
+        Self { is_new, has_other_list, replaces_member, has_reached_cluster }
     }
 
-    /// Returns true while this node starts at a new address.
+    /// Returns true while this node starts at a new address, or with a list that replaces a member.
     pub(crate) fn is_new(&self, shared: &Shared) -> bool {
-        self.is_new && !shared.is_admitted()
+        (self.is_new || self.replaces_member.load(Ordering::SeqCst)) && !shared.is_admitted()
     }
 
     /// Returns true if this node may use the addresses in its map.
     pub(crate) fn may_contact_members(&self, shared: &Shared) -> bool {
         !self.is_new(shared) || self.has_reached_cluster.load(Ordering::SeqCst)
+    }
+
+    /// Returns true if this node may contact those that have called it. The original of a copy calls the addresses that it has had.
+    pub(crate) fn may_follow_callers(&self, shared: &Shared) -> bool {
+        self.may_contact_members(shared) || !self.has_other_list.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn record_list(&self, is_other: bool, replaces_member: bool) {
+        self.has_other_list.store(is_other, Ordering::SeqCst);
+        self.replaces_member.store(is_other && replaces_member, Ordering::SeqCst);
     }
 
     pub(crate) fn record_reached_cluster(&self) {

@@ -66,6 +66,13 @@ pub(crate) struct Ancestry {
 
 impl Versioned for Ancestry {}
 
+impl Ancestry {
+    /// See [`Side::has_moved`].
+    pub(crate) fn has_moved(&self) -> bool {
+        self.side.has_moved
+    }
+}
+
 requests! { Ancestry on Control: Ancestry as Bincode => Ancestry as Bincode; }
 
 /// A node of a fork, or one whose map has given up this starting node.

@@ -267,6 +267,14 @@ pub(crate) fn handle_request(
     own_answer(core)
 }
 
+/// The callers that this node follows.
+pub(super) fn contacts(core: &ControlContext) -> BTreeSet<SocketAddr> {
+    match core.discovery.address.may_follow_callers(&core.shared) {
+        true => core.discovery.callers.searching(),
+        false => BTreeSet::new(),
+    }
+}
+
 fn own_answer(core: &ControlContext) -> Answer {
     let (map, storage) = (core.shared.cluster_map.newest(), core.shared.storage.as_ref());
     let folder = storage.map(|it| &it.folder);
@@ -300,7 +308,7 @@ fn own_answer(core: &ControlContext) -> Answer {
         reported_ended: core.recovery.reported_ended(),
         moved: core.recovery.moved.lock().clone(),
         accepts_damage: storage.is_some_and(|it| it.accepts_damage()),
-        contacts: core.discovery.callers.searching(),
+        contacts: contacts(core),
         inherited: None,
         ancestry: None,
         is_fork: false,

@@ -16,10 +16,11 @@ use scatterhoard_ring::{
 use tokio::time::Instant;
 
 use super::answer::{self, Answer, TIMEOUT};
-use super::{ended, next_generation, node_name};
+use super::{ended, new_address, next_generation, node_name};
 use crate::control::context::ControlContext;
 use crate::control::discovery::join_list::Addresses;
 use crate::control::discovery::own_address::{is_recorded, listed};
+use crate::control::map::forks::Ancestry;
 use crate::control::map::transfer;
 use crate::control::observation::links;
 use crate::peer::request::CallError;
@@ -94,14 +95,18 @@ impl Answers {
             this.join_list =
                 core.discovery.join_list.resolve(&core.shared.net, Instant::now() + TIMEOUT).await;
         }
-        let mut known = &core.discovery.callers.searching() | &this.join_list.resolved;
+        if map.persistence.is_on() && !core.shared.is_admitted() {
+            new_address::compare_list(core, map, &this.join_list).await;
+        }
+        let mut known = &answer::contacts(core) | &this.join_list.resolved;
         let recorded =
             || listed(map).filter(|_| core.discovery.address.may_contact_members(&core.shared));
         known.extend(recorded().map(|(_, addr)| addr).chain([core.shared.endpoints.peer]));
         this.add(core, map, known.iter().copied().collect()).await;
         // A newer map comes first: its addresses may be others.
         if this.of(map.cluster).any(|(addr, it)| {
-            it.info.epoch <= map.epoch && (it.is_admitted || is_recorded(map, addr))
+            let has_moved = it.ancestry.as_ref().is_some_and(Ancestry::has_moved);
+            it.info.epoch <= map.epoch && (it.is_admitted || is_recorded(map, addr) && !has_moved)
         }) {
             core.discovery.address.record_reached_cluster();
         }

@@ -1,22 +1,25 @@
 //! The start from a folder at an address that its map lacks. The folder may be a copy, and the original cluster running.
 //!
-//! So the node must reach its cluster through `--join` or a caller. Until then, it only fetches the maps at the old addresses, which
-//! tells the nodes there nothing, and adopts none of them. It returns through these addresses only if its cluster misses it, and its
-//! `--join` is absent or [unchanged](join_note).
+//! So the node must reach its cluster through `--join`, or through a caller if its `--join` is absent or [unchanged](join_note). Until
+//! then, it only fetches the maps at the old addresses, which tells the nodes there nothing, and adopts none of them. It returns through
+//! these addresses only with such a list, and if its cluster misses it.
+//!
+//! A copy may also get an address that its map has. So a changed list with a new address in place of a member counts like a new address.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::{ClusterMap, NodeId, Place};
+use scatterhoard_ring::{ClusterMap, Feature, NodeId, Place};
 use tokio::time::Instant;
 
 use super::answer::TIMEOUT;
 use super::collect::Collection;
 use super::{join_note, node_name, record_of};
 use crate::control::context::ControlContext;
-use crate::control::discovery::own_address::listed;
+use crate::control::discovery::join_list::Addresses;
+use crate::control::discovery::own_address::{is_recorded, listed};
 use crate::control::messages::FetchMapRequest;
 use crate::peer::request::Request as _;
 
@@ -27,6 +30,22 @@ pub(crate) struct Probe {
     pub(crate) original: Option<String>,
     /// The address at which an earlier process of this folder still runs.
     pub(crate) former_at: Option<SocketAddr>,
+}
+
+/// Compares `--join` with its note, and with the members. Must precede each round of a start.
+pub(super) async fn compare_list(core: &ControlContext, map: &ClusterMap, list: &Addresses) {
+    let own = core.shared.endpoints.peer;
+    // A silent list is not absent: the first of several copies has one.
+    let has_list = !list.unresolved.is_empty() || list.resolved.iter().any(|&it| it != own);
+    let is_other = has_list && !join_note::is_unchanged(core, list).await;
+    let mut members = map.members.values().map(|it| it.endpoints.peer);
+    let has_new =
+        !list.unresolved.is_empty() || list.resolved.iter().any(|&it| !is_recorded(map, it));
+    // Before that version, no list is noted, so each would count as changed.
+    let replaces_member = map.versions.allows(Feature::JoinLists)
+        && has_new
+        && members.any(|it| it != own && !list.resolved.contains(&it));
+    core.discovery.address.record_list(is_other, replaces_member);
 }
 
 /// `former`: the earlier processes of the folder.
@@ -48,7 +67,8 @@ pub(crate) async fn probe(
         ))
     };
     let list = &collection.answers.join_list;
-    let old = listed(own).filter(|it| !list.resolved.contains(&it.1));
+    let old = listed(own)
+        .filter(|it| !list.resolved.contains(&it.1) && it.1 != core.shared.endpoints.peer);
     let (any, running) = tokio::join!(
         join_all(old.map(|(_, addr)| fetch((NodeId::default(), addr)))),
         join_all(last.iter().copied().map(fetch)),
@@ -57,10 +77,7 @@ pub(crate) async fn probe(
     let is_missed = |&(node, old): &(NodeId, SocketAddr)| {
         maps.iter().all(|(addr, map)| *addr != old && misses(map, own, node))
     };
-    // A silent list is not absent: the first of several copies has one.
-    let has_list = !list.unresolved.is_empty()
-        || list.resolved.iter().any(|&it| it != core.shared.endpoints.peer);
-    let may_return = !has_list || join_note::is_unchanged(core, list).await;
+    let may_return = core.discovery.address.may_follow_callers(&core.shared);
     let place = match maps.is_empty() {
         true => Place::New,
         false if may_return && !last.is_empty() && last.iter().all(is_missed) => Place::Missed,

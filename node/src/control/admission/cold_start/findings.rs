@@ -111,8 +111,8 @@ impl Findings {
             }),
             StartAction::AwaitOriginal => self.original.map(|node| {
                 format!(
-                    "its data folder is at a new address, and its cluster answers at {node}. If this node has moved, add that \
-                     address to --join. Copies start only after a clean stop of all nodes, or with another --cluster-name or --secret-file"
+                    "its data folder is at a new address or has a new --join, and its cluster answers at {node}. If this is no \
+                     copy, add that address to --join. Copies start only after a clean stop of all nodes, or with another --cluster-name or --secret-file"
                 )
             }),
             StartAction::Return
