@@ -1,5 +1,6 @@
 //! Runs a node until it leaves or is stopped.
 
+mod default_folder;
 mod fd_limit;
 mod log;
 mod start_message;
@@ -117,8 +118,11 @@ async fn run_node(
     let systemd = Systemd::from_environment();
     warn_of_settings(&config, state_dir.as_deref());
     let state_dir = state_dir.map(|dir| Arc::new(SystemStateDir::new(dir)) as Arc<dyn StateDir>);
-    let listening =
-        Node::listen_on(config.clone(), Environment { state_dir, ..Environment::system() }, others);
+    let environment = Environment { state_dir, ..Environment::system() };
+    let listening = match default_folder::open(settings) {
+        None => Node::listen_on(config.clone(), environment, others),
+        disk => Node::listen_with_disk(config.clone(), environment, others, disk),
+    };
     let node = tokio::select! {
         biased;
         signal = stop.first_request() => {
@@ -240,6 +244,7 @@ async fn enter(
     settings: &Settings,
 ) -> anyhow::Result<()> {
     node.join_or_create().await?;
+    default_folder::remove_if_joined(settings);
     let Some(files) = files.take() else { return Ok(()) };
     takeover::run(node, files, settings).await
 }
@@ -287,9 +292,12 @@ async fn finish(
             warn!(signal, "stopped before the handover was complete");
             Ok(ExitCode::FAILURE)
         }
-        () = leaving => match node.save_error() {
-            Some(error) => Err(error).context("the last changes are not saved on this node"),
-            None => Ok(ExitCode::SUCCESS),
+        () = leaving => match (node.save_error(), node.dropped_partitions()) {
+            (Some(error), _) => Err(error).context("the last changes are not saved on this node"),
+            (None, Some(partitions)) => {
+                anyhow::bail!("stopped with the last copy of {partitions}: no other node could take it")
+            }
+            (None, None) => Ok(ExitCode::SUCCESS),
         },
     }
 }

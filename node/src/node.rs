@@ -187,7 +187,8 @@ impl Node {
         Self::listen_with_disk(config, environment, runtimes, disk)
     }
 
-    /// As [`Self::listen_on`], with this disk instead of the folder [`Config::data_dir`].
+    /// As [`Self::listen_on`], with this disk instead of the folder [`Config::data_dir`]. If that is `None`, the disk gets snapshots
+    /// of a cluster that this node creates, and only until another node joins.
     ///
     /// # Errors
     /// As [`Self::listen`].
@@ -426,7 +427,7 @@ impl Node {
             let started_at = Instant::now();
             uses::log_all(&self.core.partitions, timeout).await;
             let time_left = timeout.saturating_sub(started_at.elapsed());
-            let LeaveProgress { remaining, reduced } =
+            let LeaveProgress { remaining, reduced, last_copies } =
                 leaving::leave(&self.core.control, time_left, if_needed).await;
             let needs_no_folder = leaving::release_folder(
                 &self.core.control,
@@ -447,6 +448,9 @@ impl Node {
                 let partitions = groups.iter().filter(|group| **group != GroupId::Controller);
                 partitions.map(|group| format!("{group}")).collect::<Vec<_>>().join(", ")
             };
+            if !last_copies.is_empty() {
+                self.core.control.admission.dropped.get_or_init(|| partitions(&last_copies));
+            }
             let (remaining, reduced) = (partitions(&remaining), partitions(&reduced));
             if !reduced.is_empty() {
                 warn!(
@@ -463,10 +467,11 @@ impl Node {
     }
 
     /// Prepares a [shutdown](Self::shutdown) after which this node may return. With persistence, it hands over only its
-    /// leaderships: if all nodes stop, the last one would otherwise get all data. Without, it [leaves](Self::leave).
+    /// leaderships: if all nodes stop, the last one would otherwise get all data. Without, it [leaves](Self::leave), and
+    /// continues after `timeout` while other nodes take over a partition that would be unavailable without this one.
     pub fn stop(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         if !self.core.shared.is_persistent() {
-            return self.leave(timeout);
+            return self.leave_with(timeout, IfNeeded::StayForHandover);
         }
         Box::pin(async move {
             let started_at = Instant::now();
@@ -481,6 +486,12 @@ impl Node {
             self.core.partitions.groups.close_all().await;
             info!("stopped; the data folder is kept");
         })
+    }
+
+    /// After leaving: the partitions of which no other node in reach had a copy, if the cluster continues.
+    #[must_use]
+    pub fn dropped_partitions(&self) -> Option<&str> {
+        self.core.control.admission.dropped.get().map(String::as_str)
     }
 
     /// After a shutdown: the reason why the data folder lacks the last changes, if it does.
@@ -593,7 +604,7 @@ async fn open_storage(
 ) -> Result<Option<Storage>, StartError> {
     let Some(disk) = disk else { return Ok(None) };
     let storage = Storage::open(disk, node, config.cluster_version_max).await;
-    let storage = storage.map_err(|error| StartError::Refused(format!("--data-dir: {error}")))?;
+    let storage = storage.map_err(|error| StartError::of_folder(config, error))?;
     groups.set_folder(Arc::clone(&storage.folder));
     if let Some(map) = storage.folder.map().filter(|map| map.persistence.is_on()) {
         maps.adopt(map);

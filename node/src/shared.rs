@@ -84,7 +84,7 @@ impl Shared {
             version_max: cluster_version_max.clamp(ClusterVersion::OLDEST, ClusterVersion::LATEST),
             is_manual: auto_upgrade_after.is_none(),
             weight,
-            has_data_dir: self.storage.is_some(),
+            has_data_dir: self.config.data_dir.is_some(),
         }
     }
 
@@ -112,6 +112,11 @@ impl Shared {
     /// Returns true if the replicas of the cluster write files.
     pub(crate) fn is_persistent(&self) -> bool {
         self.cluster_map.newest().is_some_and(|map| map.persistence.is_on())
+    }
+
+    /// Returns true if this node has a folder without `--data-dir`. It saves keys only while the node is alone.
+    pub(crate) fn has_default_folder(&self) -> bool {
+        self.storage.is_some() && self.config.data_dir.is_none()
     }
 
     /// Returns true if the cluster has admitted this process. One with a data folder has its last map before that.

@@ -3,6 +3,8 @@
 use std::io;
 use std::net::SocketAddr;
 
+use crate::config::Config;
+
 /// Reason why a node did not start or did not join.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -30,4 +32,14 @@ pub enum StartError {
     /// The node was stopped while it waited to join.
     #[error("stopped before it joined a cluster")]
     Stopped,
+}
+
+impl StartError {
+    /// A refusal because of the data folder, with the flag that selects it.
+    pub(crate) fn of_folder(config: &Config, error: impl std::fmt::Display) -> Self {
+        Self::Refused(match config.data_dir {
+            Some(_) => format!("--data-dir: {error}"),
+            None => format!("the keys in --state-dir (--fsync off starts without them): {error}"),
+        })
+    }
 }

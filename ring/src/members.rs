@@ -138,6 +138,9 @@ fn voters_match_map(map: &ClusterMap, reports: &LeaderReports) -> bool {
     })
 }
 
+/// The longest time between two moves of a handover. The controller plans each after the report of the previous one.
+const HANDOVER_PAUSE_MAX: Duration = Duration::from_secs(5);
+
 /// A node that leaves, as it sees itself.
 #[derive(Clone, Debug)]
 pub struct Leaver {
@@ -151,6 +154,8 @@ pub struct Leaver {
     pub timeout: Duration,
     /// The action at that limit.
     pub if_needed: IfNeeded,
+    /// Time since it has last [handed over](Self::is_handing_over), or has begun to leave.
+    pub idle_for: Duration,
 }
 
 /// An open replica of a [`Leaver`], with its committed membership.
@@ -168,6 +173,14 @@ pub struct HeldReplica {
     pub reached_count: usize,
 }
 
+impl HeldReplica {
+    fn is_needed(&self, map: &ClusterMap) -> bool {
+        // The data of an earlier generation is needed until the next one has its voters.
+        map.generation(self.group) != Some(self.generation)
+            || self.votes && 2 * self.reached_count <= self.voters_count
+    }
+}
+
 /// The action at the timeout, if a group cannot continue without this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IfNeeded {
@@ -175,6 +188,8 @@ pub enum IfNeeded {
     Stop,
     /// It serves, and goes on handing over.
     Stay,
+    /// The same while other nodes take over such groups, and for a few seconds after that.
+    StayForHandover,
 }
 
 /// The next action of a [`Leaver`].
@@ -193,8 +208,12 @@ impl Leaver {
     #[must_use]
     pub fn next_step(&self, map: &ClusterMap) -> LeaveStep {
         let Some(member) = map.members.get(&self.node) else { return LeaveStep::Stop };
-        let stays = self.if_needed == IfNeeded::Stay && self.is_needed(map);
-        if self.elapsed >= self.timeout && !stays {
+        let may_stay = match self.if_needed {
+            IfNeeded::Stop => false,
+            IfNeeded::Stay => true,
+            IfNeeded::StayForHandover => self.idle_for < HANDOVER_PAUSE_MAX,
+        };
+        if self.elapsed >= self.timeout && !(may_stay && self.is_needed(map)) {
             return LeaveStep::Stop;
         }
         let is_placed = map.replicas_on(self.node).next().is_some();
@@ -209,20 +228,36 @@ impl Leaver {
         }
     }
 
+    /// Returns true if a group that needs this node is placed on another one that it reaches, and that does not vote yet.
+    pub fn is_handing_over(&self, map: &ClusterMap, is_reached: impl Fn(NodeId) -> bool) -> bool {
+        self.replicas.iter().filter(|it| it.is_needed(map)).any(|it| {
+            let others = map.placement(it.group).into_iter().flat_map(|it| it.nodes());
+            others.filter(|&node| node != self.node && is_reached(node)).count() > it.reached_count
+        })
+    }
+
+    /// The partitions that no other voter in reach has, although the cluster continues.
+    pub fn last_copies(&self, map: &ClusterMap) -> impl Iterator<Item = GroupId> {
+        let is_last = |it: &&HeldReplica| {
+            it.group != GroupId::Controller
+                && it.votes
+                && it.reached_count == 0
+                && map.generation(it.group) == Some(it.generation)
+                && self.has_successor(map)
+        };
+        self.replicas.iter().filter(is_last).map(|it| it.group)
+    }
+
+    fn has_successor(&self, map: &ClusterMap) -> bool {
+        map.members.values().any(|it| it.node != self.node && it.state == MemberState::Active)
+    }
+
     /// Returns true if a group has no majority without this node, and some member stays that could take over.
     fn is_needed(&self, map: &ClusterMap) -> bool {
-        let needs_replica = self.replicas.iter().any(|it| {
-            // The data of an earlier generation is needed until the next one has its voters.
-            map.generation(it.group) != Some(it.generation)
-                || it.votes && 2 * it.reached_count <= it.voters_count
-        });
+        let needs_replica = self.replicas.iter().any(|it| it.is_needed(map));
         let starts_generation = map.groups().any(|(group, ..)| {
             map.recovering_replica(group).is_some_and(|it| it.node == self.node)
         });
-        (needs_replica || starts_generation)
-            && map
-                .members
-                .values()
-                .any(|it| it.node != self.node && it.state == MemberState::Active)
+        (needs_replica || starts_generation) && self.has_successor(map)
     }
 }

@@ -127,7 +127,7 @@ impl ClusterMap {
     /// Sets the mode of a new cluster.
     ///
     /// # Errors
-    /// Its member has no data folder, or its cluster version lacks persistence.
+    /// Its cluster version lacks persistence.
     pub fn with_persistence(mut self, mode: PersistenceMode) -> Result<Self, InvariantError> {
         (self.persistence.mode, self.persistence.enforced) = (mode, mode);
         self.persistence.promised = mode;
@@ -167,7 +167,7 @@ impl ClusterMap {
         Ok(map.with_sole_controller(start.member.node, self.epoch)?)
     }
 
-    /// The members that prevent persistence.
+    /// The members that prevent persistence. One that is alone may have it, in a folder that no operator has named.
     pub fn members_without_folder(&self) -> impl Iterator<Item = &Member> {
         self.members.values().filter(|member| !member.build().has_data_dir)
     }
@@ -234,7 +234,8 @@ impl ClusterMap {
         if !is_valid {
             return Err(InvariantError::Versions);
         }
-        match self.members_without_folder().find(|_| self.persistence.is_on()) {
+        let needs_folders = self.persistence.is_on() && self.members.len() > 1;
+        match self.members_without_folder().find(|_| needs_folders) {
             Some(member) => Err(InvariantError::NoDataDir(member.name.clone())),
             None => Ok(()),
         }

@@ -76,7 +76,8 @@ pub(crate) enum Command {
     /// cluster instead.
     ///
     /// On SIGTERM or SIGINT (Ctrl-C), the node leaves: it hands over its leaderships and data, then stops. A
-    /// second signal stops it immediately. With persistence, it hands over only its leaderships, and keeps its files.
+    /// second signal stops it immediately. It exits with 1 if it drops the last copy of a partition while other
+    /// members remain. With persistence, it hands over only its leaderships, and keeps its files.
     /// SIGHUP is ignored, as in Redis.
     #[command(after_help = overview::common_node_flags(), after_long_help = UNITS)]
     Node(Box<NodeArgs>),

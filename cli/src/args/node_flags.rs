@@ -439,7 +439,7 @@ fn state_dir_flag() -> NodeFlag {
             value: "DIR",
             section: Section::Cluster,
             help: "Directory for a small file with the addresses of the other members, so that a \
-                   restarted node finds its cluster",
+                   restarted node finds its cluster. A single node without --data-dir also saves its keys there",
         },
         Some("/var/lib/hoard for root, else $XDG_STATE_HOME/hoard or ~/.local/state/hoard"),
         Target::Path(|it| &mut it.state_dir),
@@ -453,7 +453,7 @@ fn data_dir_flag() -> NodeFlag {
             value: "DIR",
             section: Section::Memory,
             help: "Directory for the data of this node, so that it survives a stop of all nodes. Without one, \
-                   keys are only in memory, in several replicas",
+                   a cluster keeps its keys only in memory, and a single node saves snapshots in --state-dir",
         },
         None,
         Target::Path(|it| &mut it.config.data_dir),

@@ -7,8 +7,10 @@ pub(crate) mod founders;
 pub(crate) mod join_requests;
 pub(crate) mod leaving;
 pub(crate) mod membership;
+pub(crate) mod superseded;
 pub(crate) mod takeover;
 
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 
 use tokio_util::sync::CancellationToken;
@@ -25,6 +27,8 @@ pub(crate) struct AdmissionState {
     pub(crate) leave_requested: CancellationToken,
     /// Cancelled when the cluster has removed this node.
     pub(crate) removed: CancellationToken,
+    /// The partitions whose last copy this node has dropped when it left.
+    pub(crate) dropped: OnceLock<String>,
 }
 
 impl AdmissionState {
@@ -35,6 +39,7 @@ impl AdmissionState {
             leaving: AtomicBool::new(false),
             leave_requested: CancellationToken::new(),
             removed: CancellationToken::new(),
+            dropped: OnceLock::new(),
         }
     }
 }

@@ -7,7 +7,7 @@ use scatterhoard_cluster::{Caller, Responder, Service};
 use scatterhoard_replication::MultiRaft;
 
 use crate::admin::inspect;
-use crate::control::admission::join_requests;
+use crate::control::admission::{join_requests, superseded};
 use crate::control::controller;
 use crate::control::controller::disk_probes::{self, ProbeRequest};
 use crate::control::controller::failed_replicas;
@@ -141,6 +141,13 @@ impl PeerService {
             }
             RequestKind::Folder => {
                 request.answer(|FolderRequest(it)| answer::handle_request(&core.control, from, &it))
+            }
+            RequestKind::FolderWithFinals if superseded::is_alone(&core.control) => {
+                request.handle_later(tasks, move |FinalsRequest(it), reply| async move {
+                    if !superseded::stop_for(&core.control, &it).await {
+                        reply.send(&answer::handle_request(&core.control, from, &it).into());
+                    }
+                });
             }
             RequestKind::FolderWithFinals => request.answer(|FinalsRequest(it)| {
                 answer::handle_request(&core.control, from, &it).into()

@@ -197,7 +197,8 @@ pub(crate) fn replica_bytes_max(core: &PartitionContext) -> u64 {
 /// The state of persistence on this node.
 pub(crate) fn status(core: &PartitionContext) -> StorageStatus {
     let shared = &core.shared;
-    let Some(storage) = &shared.storage else {
+    let is_shown = shared.is_persistent() || !shared.has_default_folder();
+    let Some(storage) = shared.storage.as_ref().filter(|_| is_shown) else {
         return StorageStatus { last_save: shared.started_at, ..StorageStatus::default() };
     };
     let map = shared.cluster_map.newest();

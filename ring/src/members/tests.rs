@@ -91,11 +91,16 @@ fn a_leaving_node_outstays_its_timeout_only_for_a_group_that_needs_it() {
         (4, IfNeeded::Stop, 1, LeaveStep::Stop),
         (4, IfNeeded::Stay, 2, LeaveStep::Stop),
         (4, IfNeeded::Stay, 1, LeaveStep::Request(LeaveMode::Immediate)),
+        (9, IfNeeded::Stay, 1, LeaveStep::Request(LeaveMode::Immediate)),
+        (4, IfNeeded::StayForHandover, 2, LeaveStep::Stop),
+        (4, IfNeeded::StayForHandover, 1, LeaveStep::Request(LeaveMode::Immediate)),
+        (5, IfNeeded::StayForHandover, 1, LeaveStep::Stop),
     ] {
         let replicas =
             vec![HeldReplica { group, generation, votes: true, voters_count: 3, reached_count }];
         let (elapsed, timeout) = (seconds * SECOND, 4 * SECOND);
-        let leaver = Leaver { node: node(1), replicas, elapsed, timeout, if_needed };
+        let leaver =
+            Leaver { node: node(1), replicas, elapsed, timeout, if_needed, idle_for: elapsed };
         assert_eq!(leaver.next_step(&map), step, "{leaver:?}");
     }
 }

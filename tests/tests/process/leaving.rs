@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use scatterhoard_check::history::{lost_writes, summarize};
 use scatterhoard_check::linear;
+use scatterhoard_tests::process::resp::{Connection, Value};
 use scatterhoard_tests::process::tool::run;
 use scatterhoard_tests::process::workload::Workload;
 use scatterhoard_tests::process::{Cluster, hoard_path, sleep_for, wait_until};
@@ -71,7 +72,25 @@ fn a_node_that_cannot_hand_over_is_not_reported_as_left_and_stays_until_a_signal
     let output = run(hoard_path(), ["leave", "--wait", "8s", "--http", &http]);
     assert!(!output.stdout.contains("has left"), "{}", output.stdout);
     assert_eq!(cluster.exit_status(0), None, "it has the only copy");
-    cluster.stop(0);
+    assert_eq!(cluster.stop(0).code(), Some(1));
+    assert!(cluster.log(0).contains("stopped with the last copy of"), "{}", cluster.log(0));
+}
+
+#[test]
+fn after_sigterm_a_node_outstays_its_timeout_to_hand_over_the_last_copy() {
+    let flags = ["--leave-timeout", "200ms", "--transfer-rate", "1mb"];
+    let mut cluster = Cluster::with_flags(1, &flags);
+    let call = |cluster: &Cluster, node: usize, words: &[&[u8]]| {
+        let mut connection = Connection::open(cluster.ports(node).any_key(), TIMEOUT).unwrap();
+        connection.call(words).unwrap()
+    };
+    let fill = b"for i = 1, 400 do redis.call('SET', i, string.rep('x', 10000)) end";
+    call(&cluster, 0, &[b"EVAL", fill, b"0"]);
+    let seed = cluster.ports(0).peer().to_string();
+    let heir = cluster.add_node(&["--join", &seed]);
+    wait_until("it has joined", TIMEOUT, || cluster.members_count(0) == 2);
+    assert_eq!(cluster.stop(0).code(), Some(0), "{}", cluster.log(0));
+    assert_eq!(call(&cluster, heir, &[b"DBSIZE"]), Value::Integer(400));
 }
 
 /// Waits until a node has exited by itself, after it has handed over everything.

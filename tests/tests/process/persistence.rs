@@ -1,5 +1,6 @@
 //! Nodes with `--data-dir`, on real files.
 
+mod default_folder;
 pub(crate) mod recorded;
 
 use std::fs;

@@ -25,6 +25,7 @@ use tracing::{info, warn};
 use self::findings::Findings;
 use crate::control::admission::advertised;
 use crate::control::admission::membership::{self, RETRY_INTERVAL};
+use crate::control::admission::superseded;
 use crate::control::admission::takeover;
 use crate::control::context::ControlContext;
 use crate::control::controller::edited_mode;
@@ -59,9 +60,12 @@ pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), 
     storage
         .verify(patience)
         .await
-        .map_err(|error| StartError::Refused(format!("--data-dir: {error}")))?;
+        .map_err(|error| StartError::of_folder(&core.shared.config, error))?;
     match storage.folder.map().filter(|map| map.persistence.is_on()) {
-        Some(saved) => Restart::new(core, storage, &saved).await.run().await?,
+        Some(saved) => {
+            superseded::check_folder(storage).await?;
+            Restart::new(core, storage, &saved).await.run().await?;
+        }
         None => membership::join_or_create(core).await?,
     }
     core.shared.spawn(join_note::write(Arc::clone(core)));
@@ -72,6 +76,7 @@ pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), 
         Some(own) => {
             info!(from = %mode, to = %own, "the settings of this node change the mode of persistence")
         }
+        None if core.shared.has_default_folder() && !persistence.is_on() => {}
         None if !persistence.is_on() && core.shared.config.fsync.is_none() => {
             warn!("persistence was turned off; `hoard persistence everysec` turns it on");
         }
@@ -211,7 +216,10 @@ impl<'a> Restart<'a> {
             | StartAction::RefuseOther => {
                 self.storage.folder.record_refused_start();
                 let reason = findings.explain(action);
-                Err(StartError::Refused(format!("--data-dir: {}: {reason}", self.path())))
+                Err(StartError::of_folder(
+                    &core.shared.config,
+                    format!("{}: {reason}", self.path()),
+                ))
             }
             StartAction::AwaitMap | StartAction::AwaitOriginal => {
                 Ok(Round::Waiting(findings.explain(action)))
@@ -277,7 +285,7 @@ impl<'a> Restart<'a> {
             Ok(None) => Ok(Round::Waiting(reason)),
             Err(obstacle) if !core.discovery.address.may_contact_members(&core.shared) => {
                 Ok(Round::Waiting(format!(
-                    "its data folder is at a new address. If its cluster still runs, add a member to --join. Otherwise the cluster {obstacle}"
+                    "its data folder is at a new address or has a new --join. If its cluster still runs, add a member to --join. Otherwise the cluster {obstacle}"
                 )))
             }
             Err(obstacle) => Ok(Round::Waiting(format!("the cluster {obstacle}"))),

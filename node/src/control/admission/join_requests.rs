@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use scatterhoard_ring::{ChangeError, ClusterMap, MapChange, Member, NodeId, RemovedMember};
+use scatterhoard_ring::{
+    ChangeError, ClusterMap, MapChange, Member, NodeId, PersistenceMode, RemovedMember,
+};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -41,9 +43,12 @@ pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest
     };
     let (name, node) = (member.name.clone(), member.node);
     let replaces = replaced_member(core, &map, &member, is_name_exclusive).await;
-    let change = match map.persistence.is_on() {
-        true => admission_with_folder(core, &map, member, replaces).await,
-        false => replaces.map(|replaces| MapChange::AddMember { member, replaces }),
+    let change = match (map.persistence.is_on() && !core.shared.has_default_folder(), replaces) {
+        (true, replaces) => admission_with_folder(core, &map, member, replaces).await,
+        (false, Ok(replaces)) => {
+            end_saving(core, &map).await.map(|()| MapChange::AddMember { member, replaces })
+        }
+        (false, Err(response)) => Err(response),
     };
     let change = match change {
         Ok(change) => change,
@@ -63,6 +68,24 @@ pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest
         Ok(Err(error)) => JoinResponse::Retry(error.to_string()),
         Err(error) => JoinResponse::Retry(error.to_string()),
     }
+}
+
+/// Turns off the persistence of a [default folder](crate::shared::Shared::has_default_folder), and makes its files void. They would
+/// lack the writes of other nodes, and SIGTERM would hand over nothing.
+async fn end_saving(core: &Arc<ControlContext>, map: &ClusterMap) -> Result<(), JoinResponse> {
+    let storage = core.shared.storage.as_ref().filter(|_| core.shared.has_default_folder());
+    let Some(storage) = storage else { return Ok(()) };
+    let retry = |error: &dyn ToString| JoinResponse::Retry(error.to_string());
+    if map.persistence.is_on() {
+        let change = MapChange::SetPersistence { mode: PersistenceMode::Off };
+        let result = controller_client::propose(core, &change).await;
+        result.map_err(|it| retry(&it))?.map_err(|it| retry(&it))?;
+        warn!(
+            "a second node joins, so keys are no longer saved; to save them, give all nodes --data-dir"
+        );
+    }
+    let map = core.shared.cluster_map.newest().filter(|it| !it.persistence.is_on());
+    storage.folder.save_map(map.ok_or(JoinResponse::NoLeader)?).await.map_err(|it| retry(&it))
 }
 
 /// The change that admits a node while persistence is on. `replaces` is the result of [`replaced_member`].

@@ -16,12 +16,15 @@ use crate::control::map::controller_client;
 use crate::partition::{copies, persistence};
 
 /// State of a node's replicas after it has left.
+#[derive(Default)]
 pub(crate) struct LeaveProgress {
     /// Raft groups that still had a replica on this node at the end.
     pub(crate) remaining: Vec<GroupId>,
     /// Raft groups that continue with fewer replicas, because no other node could take over the replica of
     /// this node.
     pub(crate) reduced: Vec<GroupId>,
+    /// The part of `remaining` that the cluster loses with this node, unless a voter returns.
+    pub(crate) last_copies: Vec<GroupId>,
 }
 
 /// Leaves the cluster: other nodes take over the replicas of this node, then it is removed. Replicas that no
@@ -35,20 +38,29 @@ pub(crate) async fn leave(
     core.admission.leaving.store(true, Ordering::SeqCst);
     core.publish_meta();
     if core.shared.cluster_map.newest().is_none_or(|map| map.members.len() < 2) {
-        return LeaveProgress { remaining: local_groups(core), reduced: Vec::new() };
+        return LeaveProgress { remaining: local_groups(core), ..LeaveProgress::default() };
     }
     let mut maps = core.shared.cluster_map.subscribe();
     let mut dropped = BTreeSet::new();
     let mut is_late = false;
+    let mut handed_over_at = started_at;
+    let mut last_copies = Vec::new();
     loop {
         let map = maps.borrow_and_update().clone();
         let Some(map) = map else { break };
         let (node, elapsed) = (core.shared.node, started_at.elapsed());
         let if_needed =
             if core.shared.shutdown.is_cancelled() { IfNeeded::Stop } else { if_needed };
-        let leaver = Leaver { node, replicas: held_replicas(core), elapsed, timeout, if_needed };
+        let (replicas, idle_for) = (held_replicas(core), handed_over_at.elapsed());
+        let leaver = Leaver { node, replicas, elapsed, timeout, if_needed, idle_for };
+        if leaver.is_handing_over(&map, |it| core.shared.peers.is_connected(it)) {
+            handed_over_at = Instant::now();
+        }
         let request = match leaver.next_step(&map) {
-            LeaveStep::Stop => break,
+            LeaveStep::Stop => {
+                last_copies.extend(leaver.last_copies(&map));
+                break;
+            }
             LeaveStep::Wait => None,
             LeaveStep::Request(mode) => Some(mode),
         };
@@ -70,7 +82,7 @@ pub(crate) async fn leave(
     let remaining = local_groups(core);
     transfer_leaderships(core).await;
     let reduced = dropped.into_iter().filter(|group| !remaining.contains(group)).collect();
-    LeaveProgress { remaining, reduced }
+    LeaveProgress { remaining, reduced, last_copies }
 }
 
 /// Deletes the files of the replicas that this node has handed over. Returns false if some remain.

@@ -421,8 +421,12 @@ async fn create_cluster(
         sharded_number: config.sharded_database,
         divides_plain_multi: config.divide_plain_multi,
     };
-    let mode =
-        core.shared.storage.as_ref().map(|_| config.fsync.unwrap_or(PersistenceMode::EverySecond));
+    let mode = match core.shared.has_default_folder() {
+        true => others.is_empty().then_some(PersistenceMode::Snapshot),
+        false => {
+            config.data_dir.as_ref().map(|_| config.fsync.unwrap_or(PersistenceMode::EverySecond))
+        }
+    };
     let cluster = core.shared.rng.cluster_id();
     let generation = Generation::new(1);
     let epoch = Epoch { generation, index: 0 };

@@ -41,7 +41,7 @@ pub(crate) async fn set_mode(
     let names = Vec::from_iter(map.members_without_folder().map(|member| member.name.clone()));
     if map.persistence.mode == mode {
         return Ok(());
-    } else if !names.is_empty() {
+    } else if !names.is_empty() && mode != PersistenceMode::Off {
         return Err(ModeError::NoDataDir(names));
     }
     let result = metadata::request(core, &MetadataAction::SetPersistence(mode), deadline).await;

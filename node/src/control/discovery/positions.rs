@@ -122,7 +122,8 @@ impl Positions {
 
 /// Reads the file of the previous process, and keeps it for this one. Must precede the first replica.
 pub(crate) async fn start(core: &Arc<ControlContext>) {
-    let Some(dir) = core.discovery.state_dir.clone().filter(|_| core.shared.storage.is_none())
+    let Some(dir) =
+        core.discovery.state_dir.clone().filter(|_| core.shared.config.data_dir.is_none())
     else {
         return;
     };

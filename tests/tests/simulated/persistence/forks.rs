@@ -229,6 +229,72 @@ fn copies_beside_their_originals_become_another_cluster() {
 }
 
 #[test]
+fn copies_at_a_reused_address_do_not_touch_their_original() {
+    for is_in_their_map in [false, true] {
+        let mut cluster = three_nodes();
+        let copy_all = |cluster: &mut Cluster, nodes: [usize; 3]| {
+            cluster.end_processes(&nodes, Stop);
+            let disks = nodes.map(|node| cluster.disk(node).duplicate());
+            start(cluster, &nodes);
+            set(cluster, 1, "original");
+            cluster.wait_stable();
+            disks
+        };
+        let early = is_in_their_map.then(|| copy_all(&mut cluster, ALL));
+        cluster.end_processes(&[3], Stop);
+        let moved = cluster.move_to_new_host(3);
+        cluster.set_join_list(moved, &[1]);
+        assert_has(&mut cluster, moved, if is_in_their_map { "original" } else { "first" });
+        cluster.wait_stable();
+        let disks = early.unwrap_or_else(|| copy_all(&mut cluster, [1, 2, moved]));
+        if !is_in_their_map {
+            // The members call the address of a former one.
+            cluster.mount(3, Some(SimDisk::new(seed())));
+            cluster.restart_with(3, |it| it.name = Some("spare".to_owned()));
+            cluster.wait_until("it has joined", |it| it.members_known_to(1) == 4);
+            cluster.request_leave_by_http(3).unwrap();
+            cluster.wait_until("it has left", |it| it.process_state(3) != ProcessState::Member);
+            cluster.kill(3);
+        }
+        let mut copies = start_copies(&mut cluster, &disks[..2]);
+        copies.push(3);
+        cluster.mount(3, Some(disks[2].clone()));
+        copies.iter().for_each(|&node| cluster.set_join_list(node, &copies));
+        cluster.restart_with(3, |it| it.name = Some("copy".to_owned()));
+        set(&mut cluster, 3, "copy");
+        assert_has(&mut cluster, 1, "original");
+        assert_eq!(cluster.members_known_to(1), 3, "{Invariant}");
+    }
+}
+
+#[test]
+fn a_first_node_that_has_lost_its_folder_stops_its_own_cluster_for_the_earlier_one() {
+    let mut cluster = builder(3, Always).partitions(1).by_hand().build(seed());
+    cluster.end_invariants();
+    set(&mut cluster, 1, "first");
+    cluster.end_processes(&ALL, PowerCut);
+    cluster.delete_state(1);
+    let own = SimDisk::new(seed());
+    cluster.mount(1, Some(own.clone()));
+    cluster.restart(1);
+    set(&mut cluster, 1, "mistake");
+    for node in PAIR {
+        cluster.restart(node);
+        cluster.wait(3 * SECOND);
+    }
+    assert_eq!(cluster.process_state(1), ProcessState::Removed, "{Invariant} two clusters serve");
+    assert_has(&mut cluster, 2, "first");
+    cluster.restart_with(1, |_| {});
+    cluster.wait_until("the start ends", |it| it.process_state(1) != ProcessState::Joining);
+    let state = cluster.process_state(1);
+    assert!(matches!(&state, ProcessState::Refused(it) if it.contains("earlier one")), "{state:?}");
+    assert!(own.contains("mistake"), "{Durability} its folder is kept");
+    cluster.mount(1, Some(SimDisk::new(seed())));
+    cluster.restart_with(1, |_| {});
+    assert_has(&mut cluster, 1, "first");
+}
+
+#[test]
 fn a_moved_folder_joins_without_a_list_if_it_has_no_successor() {
     let mut cluster = three_nodes();
     cluster.end_processes(&[1], Kill);

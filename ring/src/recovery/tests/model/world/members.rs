@@ -101,7 +101,8 @@ impl World {
         };
         let replicas = Vec::from_iter(machine.replica.filter(|_| !is_overlooked).map(held));
         let [elapsed, timeout] = [3, 4].map(Duration::from_secs);
-        Leaver { node, replicas, elapsed, timeout, if_needed: IfNeeded::Stay }.next_step(&map)
+        Leaver { node, replicas, elapsed, timeout, if_needed: IfNeeded::Stay, idle_for: elapsed }
+            .next_step(&map)
     }
 
     /// A node gives up its file only when the planned voters have saved their membership.

@@ -1,0 +1,71 @@
+//! A single node without `--data-dir` keeps its keys, as `redis-server` does. A cluster of such nodes keeps none.
+
+use scatterhoard_tests::process::resp::{Connection, Value};
+use scatterhoard_tests::process::{Cluster, wait_until};
+
+use super::{End, TIMEOUT};
+
+fn call(cluster: &Cluster, node: usize, line: &str) -> Value {
+    let words = Vec::from_iter(line.split(' ').map(str::as_bytes));
+    Connection::open(cluster.ports(node).any_key(), TIMEOUT).unwrap().call(&words).unwrap()
+}
+
+/// Returns the number of keys afterwards.
+fn restart(cluster: &mut Cluster, end: End) -> Value {
+    end.apply(cluster, 0);
+    cluster.start(0);
+    cluster.wait_ready();
+    call(cluster, 0, "DBSIZE")
+}
+
+fn single_node(flags: &[&str]) -> Cluster {
+    let cluster = Cluster::with_flags(1, flags);
+    assert_eq!(call(&cluster, 0, "SET first 1"), Value::ok());
+    cluster
+}
+
+#[test]
+fn a_single_node_keeps_its_keys_after_a_stop_and_its_saves_after_a_kill() {
+    let mut cluster = single_node(&[]);
+    assert_eq!(restart(&mut cluster, End::Stop), Value::Integer(1));
+    assert_eq!(call(&cluster, 0, "SET second 2"), Value::ok());
+    assert_eq!(call(&cluster, 0, "SAVE"), Value::ok());
+    assert_eq!(restart(&mut cluster, End::Kill), Value::Integer(2));
+}
+
+#[test]
+fn with_fsync_off_it_keeps_none() {
+    assert_eq!(restart(&mut single_node(&["--fsync", "off"]), End::Stop), Value::Integer(0));
+}
+
+#[test]
+fn after_a_join_it_hands_over_its_keys_and_never_loads_its_files() {
+    for end in [End::Stop, End::Kill] {
+        let mut cluster = single_node(&[]);
+        assert_eq!(restart(&mut cluster, End::Stop), Value::Integer(1));
+        let seed = cluster.ports(0).peer().to_string();
+        let second = cluster.add_node(&["--join", &seed]);
+        wait_until("it has joined", TIMEOUT, || cluster.members_count(0) == 2);
+        cluster.wait_ready();
+        end.apply(&mut cluster, 0);
+        if end == End::Stop {
+            assert_eq!(call(&cluster, second, "DBSIZE"), Value::Integer(1));
+        }
+        cluster.kill(second);
+        cluster.start(0);
+        wait_until("it serves", TIMEOUT, || cluster.members_count(0) == 1);
+        assert_eq!(call(&cluster, 0, "DBSIZE"), Value::Integer(0));
+    }
+}
+
+#[test]
+fn a_node_that_joins_another_cluster_forgets_the_keys_of_its_own() {
+    let (mut cluster, other) = (single_node(&[]), Cluster::new(1));
+    End::Stop.apply(&mut cluster, 0);
+    cluster.set_flags(0, &["--join", &other.ports(0).peer().to_string()]);
+    cluster.start(0);
+    cluster.wait_ready();
+    drop(other);
+    cluster.set_flags(0, &[]);
+    assert_eq!(restart(&mut cluster, End::Kill), Value::Integer(0));
+}
