@@ -329,11 +329,12 @@ fn files_that_redis_has_written_since_need_a_decision() {
     };
     site.write(AOF, commands("SET a 1"));
     site.start();
-    site.stop();
+    // A clean stop would replace the file.
+    site.cluster.kill(0);
     // As after a copy of the whole folder.
     write_later(&site, "SET a 1");
     site.start();
-    site.stop();
+    site.cluster.kill(0);
     write_later(&site, "SET a 2");
     site.assert_refused("written by another program");
     site.assert_refused("written by another program");
