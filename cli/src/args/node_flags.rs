@@ -393,7 +393,7 @@ fn client_file_flags() -> Vec<NodeFlag> {
     vec![
         file(
             "acl-file",
-            "File with users in the format of Redis, for a new cluster and for ACL LOAD",
+            "File with users in the format of Redis. Its edits apply at a restart, and by ACL LOAD",
             "none",
             |it| &mut it.config.acl_file,
         ),

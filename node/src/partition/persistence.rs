@@ -69,7 +69,7 @@ pub(crate) fn time_ceiling_ms(core: &PartitionContext) -> u64 {
 /// The latest time that any partition on this node has used.
 fn latest_time(core: &PartitionContext) -> UnixMillis {
     let partitions = core.replicas.all().into_iter().filter_map(|it| it.partition);
-    partitions.map(|it| it.clock.running_at(Instant::now())).fold(core.shared.wall.now(), Ord::max)
+    partitions.map(|it| it.clock.latest_used(Instant::now())).fold(core.shared.wall.now(), Ord::max)
 }
 
 /// Saves the final state and unlocks the folder, after all replicas and tasks have ended.

@@ -377,7 +377,8 @@ fn status_shows_the_mode_and_warns_of_a_member_without_standalone() {
     let [main, http, seed] = [40_000, 42_000, 50_000].map(|port| format!("{}:{port}", machine.ip));
     let _first = machine.start_with("first", &["--standalone", "--listen", &main]);
     let swapped = format!("{}:40000", other.ip);
-    let _second = other.start_with("second", &["--listen", &swapped, "--join", &seed]);
+    let flags = ["--listen", &swapped, "--any-key", "41000", "--join", &seed];
+    let _second = other.start_with("second", &flags);
     let mut status = String::new();
     wait_until("the warning", TIMEOUT, || {
         status = tool::run(hoard_path(), ["status", "--http", &http]).stdout;

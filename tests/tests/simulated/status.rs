@@ -106,7 +106,7 @@ fn each_node_names_the_explicit_settings_that_are_not_in_force() {
         ("replicas", "5", "3", "run `hoard replicas 5`"),
         ("min-replicas", "1", "2", "run `hoard replicas --min 1`"),
         ("partitions", "auto", "1", "run `hoard partitions auto`"),
-        ("fsync", "always", "everysec", "run `hoard persistence always`"),
+        ("fsync", "off", "everysec", "run `hoard persistence off`"),
         ("any-key-database-0", "unsharded", "sharded", new_cluster),
         ("sharded-database", "1", "none", new_cluster),
         ("max-value", "128mb", "64mb", new_cluster),

@@ -48,18 +48,6 @@ pub(crate) async fn set_mode(
     result.map_err(|_: MetadataError| ModeError::Unconfirmed)
 }
 
-/// The other mode that a redis.conf gives the cluster at the start of this node. Never `off`, which deletes data.
-pub(crate) fn wanted_by_file(core: &ControlContext) -> Option<PersistenceMode> {
-    let (config, map) = (&core.shared.config, core.shared.cluster_map.newest()?);
-    let own = config.fsync.filter(|&it| config.replaces_redis && it != PersistenceMode::Off)?;
-    let applies = match core.shared.users.earlier_settings() {
-        Some(earlier) => earlier.fsync != Some(own) && own != map.persistence.mode,
-        // Without a record, the file may be older than a command, or than the files of other nodes.
-        None => own > map.persistence.mode && map.members.len() == 1,
-    };
-    applies.then_some(own)
-}
-
 /// Takes the steps towards the mode while this node leads the controller, until shutdown.
 pub(crate) async fn serve(core: Arc<ControlContext>) {
     while core.shared.next_tick(CHECK_INTERVAL).await {
