@@ -227,8 +227,7 @@ pub(crate) enum Command {
     Import(ImportArgs),
     /// Write all databases and functions into an RDB file, which Redis and Valkey load
     ///
-    /// Each key is consistent, but different keys are read at different times. The file has no tags and no pending
-    /// writes.
+    /// Each partition is saved at one instant. Redis ignores the tags in the file. It has no pending writes.
     Export(ExportArgs),
     /// Let a waiting node create a cluster without the nodes that do not answer
     ///
