@@ -13,6 +13,7 @@ use std::sync::{Arc, LazyLock};
 use scatterhoard_api::compression_ratio;
 use scatterhoard_ring::Database;
 use scatterhoard_script::REDIS_VERSION;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::admin::cluster_view::hex_of;
@@ -64,11 +65,34 @@ const REPLICATION: Section = Section { name: "Replication", by_default: true, wr
 const KEYSPACE: Section = Section { name: "Keyspace", by_default: true, write: |_, _, _| {} };
 
 /// The keys of one database.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DatabaseSize {
     pub(crate) keys_count: u64,
     /// Keys with a deadline.
     pub(crate) expires_count: u64,
+    /// An estimate for these keys.
+    pub(crate) mean_ttl_ms: u64,
+    /// Hashes with a deadline of a field.
+    pub(crate) expiring_hashes_count: u64,
+}
+
+impl DatabaseSize {
+    /// The size of two partitions together.
+    pub(crate) fn plus(self, other: Self) -> Self {
+        let expires_count = self.expires_count.saturating_add(other.expires_count);
+        let share = |it: Self| {
+            u128::from(it.mean_ttl_ms) * u128::from(it.expires_count)
+                / u128::from(expires_count.max(1))
+        };
+        Self {
+            keys_count: self.keys_count.saturating_add(other.keys_count),
+            expires_count,
+            mean_ttl_ms: (share(self) + share(other)) as u64,
+            expiring_hashes_count: self
+                .expiring_hashes_count
+                .saturating_add(other.expiring_hashes_count),
+        }
+    }
 }
 
 /// The requested sections, or the default sections if none is requested, in a fixed order.
@@ -471,10 +495,10 @@ pub(crate) fn has_keyspace(requested: &[&[u8]]) -> bool {
 pub(crate) fn put_keyspace(text: String, sizes: &[DatabaseSize]) -> String {
     let mut lines = Lines(text);
     for (index, size) in sizes.iter().enumerate().filter(|(_, size)| size.keys_count > 0) {
-        let DatabaseSize { keys_count, expires_count } = size;
+        let DatabaseSize { keys_count, expires_count, mean_ttl_ms, expiring_hashes_count } = size;
         lines.put(
             format_args!("db{index}"),
-            format_args!("keys={keys_count},expires={expires_count},avg_ttl=0,subexpiry=0"),
+            format_args!("keys={keys_count},expires={expires_count},avg_ttl={mean_ttl_ms},subexpiry={expiring_hashes_count}"),
         );
     }
     lines.0

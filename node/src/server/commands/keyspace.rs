@@ -34,6 +34,7 @@ use self::message::PartitionRequest;
 use self::queues::put_queues;
 use self::sample::{Sample, Share};
 use crate::admin::context::DatabaseChoice;
+use crate::admin::info::DatabaseSize;
 use crate::clock::WallClock as _;
 use crate::invalidation::write_guard::WriteGuard;
 use crate::origin::Origin;
@@ -53,8 +54,10 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 enum KeyspaceRequest {
     /// Returns the number of keys.
     Count,
-    /// Returns the number of keys with a deadline.
+    /// Returns the number of keys with a deadline. `Size` replaces it in cluster version 7.
     CountExpiring,
+    /// Returns the figures for `INFO keyspace`.
+    Size,
     /// Returns one page of keys.
     Page { cursor: Cursor, count: u32, filter: KeyFilter },
     /// Returns one key, selected by a random number.
@@ -111,6 +114,7 @@ impl KeyspaceRequest {
         match self {
             Self::Count
             | Self::CountExpiring
+            | Self::Size
             | Self::Page { .. }
             | Self::Random { .. }
             | Self::Queues { .. }
@@ -140,6 +144,7 @@ enum KeyspaceReply {
     Fields(Fields),
     TopKeys(TopKeys),
     Sample(Sample),
+    Size(DatabaseSize),
 }
 
 impl KeyspaceReply {

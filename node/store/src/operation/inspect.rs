@@ -9,6 +9,9 @@ use crate::table::item::{Item, ValueKind};
 use crate::table::key_hash::KeyHash;
 use crate::{Cursor, Store, Tag, UnixMillis};
 
+/// Number of keys from which the mean time to live is estimated: some ten microseconds.
+const TTL_SAMPLE_COUNT: usize = 256;
+
 /// Information about an existing key. Sizes are in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyInfo {
@@ -114,6 +117,22 @@ impl Store {
         let each = |item: &Item| each(item.key(), KeyInfo::of(item, self, now));
         let (next, _) = self.visit_until(cursor, end, count, now, each);
         (next != Cursor::START && next.slot() == cursor.slot()).then_some(next)
+    }
+
+    /// Number of hashes with a deadline of a field. It reads each slot, so that writes need not maintain a total.
+    #[must_use]
+    pub fn expiring_hashes_count(&self) -> u64 {
+        self.slots.iter().map(|it| u64::from(it.expiring_hashes_count())).sum()
+    }
+
+    /// Estimates the mean time to live of the keys with a deadline, in milliseconds; 0 if there are none. It is exact for a
+    /// few keys.
+    pub fn mean_ttl_ms(&self, random: &mut dyn FnMut() -> u64, now: UnixMillis) -> u64 {
+        let sample = Candidates::new(self, Eligible::Volatile).pool(TTL_SAMPLE_COUNT, random);
+        let keys = sample.into_iter().filter(|&(at, item)| self.slots[at].is_visible(item, now));
+        let deadlines = keys.filter_map(|(_, item)| item.deadline());
+        let ttls = Vec::from_iter(deadlines.map(|it| u128::from(it.millis() - now.millis())));
+        ttls.iter().sum::<u128>().checked_div(ttls.len() as u128).unwrap_or(0) as u64
     }
 
     /// Draws this many items at random, and passes those that exist to `each`. A key may be drawn several times. Not a use of

@@ -77,19 +77,27 @@ impl Usage {
 struct ItemsUsage {
     keys_count: usize,
     expires_count: usize,
-    negatives_count: usize,
+    /// Hashes with a deadline of a field. This count and the next have 32 bits, so that a slot fits into two cache lines.
+    expiring_hashes_count: u32,
+    negatives_count: u32,
     bytes: usize,
     saved_bytes: isize,
 }
 
 impl ItemsUsage {
     const fn with_pending(self, pending_bytes: usize) -> Usage {
-        let Self { keys_count, expires_count, negatives_count, bytes, saved_bytes } = self;
-        Usage { keys_count, expires_count, negatives_count, bytes, pending_bytes, saved_bytes }
+        Usage {
+            keys_count: self.keys_count,
+            expires_count: self.expires_count,
+            negatives_count: self.negatives_count as usize,
+            bytes: self.bytes,
+            pending_bytes,
+            saved_bytes: self.saved_bytes,
+        }
     }
 
     fn entries_count(self) -> usize {
-        self.keys_count + self.negatives_count
+        self.keys_count + self.negatives_count as usize
     }
 
     fn add(&mut self, item: &Item) {
@@ -102,6 +110,7 @@ impl ItemsUsage {
         } else {
             self.keys_count += 1;
             self.expires_count += usize::from(item.deadline().is_some());
+            self.expiring_hashes_count += u32::from(item.first_field_deadline().is_some());
         }
     }
 
@@ -115,6 +124,7 @@ impl ItemsUsage {
         } else {
             self.keys_count -= 1;
             self.expires_count -= usize::from(item.deadline().is_some());
+            self.expiring_hashes_count -= u32::from(item.first_field_deadline().is_some());
         }
     }
 }
@@ -156,6 +166,7 @@ impl SlotTable {
         let usage = ItemsUsage {
             keys_count: 0,
             expires_count: 0,
+            expiring_hashes_count: 0,
             negatives_count: 0,
             bytes: 0,
             saved_bytes: 0,
@@ -177,6 +188,10 @@ impl SlotTable {
     #[inline]
     pub(crate) fn usage(&self) -> Usage {
         self.usage.with_pending(self.pending.as_ref().map_or(0, |it| it.bytes()))
+    }
+
+    pub(crate) const fn expiring_hashes_count(&self) -> u32 {
+        self.usage.expiring_hashes_count
     }
 
     /// The changes recorded during a transfer of the slot in parts.
@@ -599,6 +614,7 @@ impl SlotTable {
     pub(crate) fn recount(&self) -> Usage {
         let mut usage = ItemsUsage::default();
         self.buckets.iter().flat_map(Bucket::items).for_each(|item| usage.add(item));
+        assert_eq!(usage.expiring_hashes_count, self.expiring_hashes_count(), "expiring hashes");
         usage.bytes += self.buckets.capacity() * size_of::<Bucket>();
         usage.bytes += self.buckets.iter().map(Bucket::vector_bytes).sum::<usize>();
         usage.bytes += self.slot_meta.as_ref().map_or(0, |slot_meta| slot_meta.recount_bytes());

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use scatterhoard_ring::{ClusterMap, Database};
-use scatterhoard_store::{Cursor, Store};
+use scatterhoard_ring::{ClusterMap, Database, Feature};
+use scatterhoard_store::{Cursor, Store, UnixMillis};
 use tokio::time::Instant;
 
 use super::inspect::{TopKeys, key_fields};
@@ -14,6 +14,7 @@ use super::{
     KeyspaceClient, KeyspaceError, KeyspaceReply, KeyspaceRequest, TIMEOUT, merge_changes,
 };
 use crate::admin::info::DatabaseSize;
+use crate::clock::WallClock as _;
 use crate::control::map::metadata;
 use crate::origin::Origin;
 use crate::partition::Partition;
@@ -34,20 +35,16 @@ pub(crate) async fn database_sizes(
 ) -> Vec<DatabaseSize> {
     let routes = core.partitions.routing.load();
     let Some(map) = routes.cluster_map().filter(|_| origin == Origin::AnyKey) else {
-        return vec![size_of(routes.led_shards().iter())];
+        return vec![local_size(core, routes.led_shards().iter())];
     };
     let routes = &routes;
     let sizes = selectable_databases(map, port).map(|database| async move {
         let Some(database) = database else { return DatabaseSize::default() };
         let client = KeyspaceClient { core: Arc::clone(core), origin, database };
-        let counts =
-            join(client.sum(KeyspaceRequest::Count), client.sum(KeyspaceRequest::CountExpiring));
-        match tokio::time::timeout(SIZE_TIMEOUT, counts).await {
-            Ok((Some(keys_count), Some(expires_count))) => {
-                DatabaseSize { keys_count, expires_count }
-            }
-            Ok(_) | Err(_) => size_of(routes.all_local().filter(|it| it.id.database() == database)),
-        }
+        let local =
+            || local_size(core, routes.all_local().filter(|it| it.id.database() == database));
+        let size = tokio::time::timeout(SIZE_TIMEOUT, client.size(local)).await;
+        size.ok().flatten().unwrap_or_else(local)
     });
     join_all(sizes.collect::<Vec<_>>()).await
 }
@@ -71,13 +68,23 @@ pub(crate) async fn other_port_keys_count(core: &Arc<ServerContext>, port: Origi
     tokio::time::timeout_at(deadline, join_all(counts)).await.ok()?.into_iter().sum()
 }
 
-fn size_of<'a>(replicas: impl Iterator<Item = &'a Arc<Partition>>) -> DatabaseSize {
-    let mut size = DatabaseSize::default();
-    for usage in replicas.map(|replica| replica.store.lock().usage()) {
-        size.keys_count += usage.keys_count as u64;
-        size.expires_count += usage.expires_count as u64;
+fn local_size<'a>(
+    core: &ServerContext,
+    replicas: impl Iterator<Item = &'a Arc<Partition>>,
+) -> DatabaseSize {
+    let now = core.shared.wall.now();
+    let sizes = replicas.map(|replica| size_of(core, &replica.store.lock(), now));
+    sizes.fold(DatabaseSize::default(), DatabaseSize::plus)
+}
+
+pub(super) fn size_of(core: &ServerContext, store: &Store, now: UnixMillis) -> DatabaseSize {
+    let usage = store.usage();
+    DatabaseSize {
+        keys_count: usage.keys_count as u64,
+        expires_count: usage.expires_count as u64,
+        mean_ttl_ms: store.mean_ttl_ms(&mut || core.shared.rng.next_u64(), now),
+        expiring_hashes_count: store.expiring_hashes_count(),
     }
-    size
 }
 
 /// The databases that clients of a port can select, from database 0 on. `None`: it is not open, or has a later number, too.
@@ -104,6 +111,22 @@ impl KeyspaceClient {
         merge_changes(&join_all(clients.iter().map(Self::flush)).await)
     }
 
+    /// The size of all partitions; `None` if one does not answer. `local` has the figures that earlier releases do not report.
+    async fn size(&self, local: impl Fn() -> DatabaseSize) -> Option<DatabaseSize> {
+        if !self.core.shared.allows(Feature::DatabaseSizes) {
+            let (keys, expiring) =
+                join(self.sum(KeyspaceRequest::Count), self.sum(KeyspaceRequest::CountExpiring))
+                    .await;
+            return Some(DatabaseSize { keys_count: keys?, expires_count: expiring?, ..local() });
+        }
+        let mut total = DatabaseSize::default();
+        for (_, reply) in self.query_all(KeyspaceRequest::Size).await.ok()? {
+            let Ok(KeyspaceReply::Size(size)) = reply else { return None };
+            total = total.plus(size);
+        }
+        Some(total)
+    }
+
     /// The sum of a count over all partitions; `None` if one does not answer.
     pub(super) async fn sum(&self, request: KeyspaceRequest) -> Option<u64> {
         self.query_all(request).await.ok()?.into_iter().map(|(_, it)| it.ok()?.count()).sum()
@@ -123,6 +146,7 @@ impl KeyspaceRequest {
             Self::Queues { .. } => KeyspaceReply::Queues(QueueStatistics::new()),
             Self::Inspect { .. } => KeyspaceReply::Fields(Vec::new()),
             Self::TopKeys { .. } => KeyspaceReply::TopKeys(TopKeys::default()),
+            Self::Size => KeyspaceReply::Size(DatabaseSize::default()),
             Self::Sample(_) => KeyspaceReply::Sample(Sample::default()),
         }
     }

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::inspect::{Fields, TopKeys};
 use super::sample::{Sample, Share};
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+use crate::admin::info::DatabaseSize;
 use crate::peer::format::{Format, invalid_fields};
 use crate::peer::request::requests;
 
@@ -80,6 +81,8 @@ enum Command<'a> {
     Limited(SlotRange, Option<Scope<'a>>),
     /// Needs cluster version 6.
     Sample(Share),
+    /// Needs cluster version 7.
+    Size,
 }
 
 /// The scope of an invalidation.
@@ -122,6 +125,7 @@ enum Response<'a> {
     /// Sent only with persistence, so all members can read it.
     DisksBehind,
     Sample(Sample),
+    Size(DatabaseSize),
 }
 
 impl Versioned for Response<'_> {}
@@ -144,6 +148,7 @@ pub(super) fn encode_request(
     let command = match request {
         KeyspaceRequest::Count => Command::Count,
         KeyspaceRequest::CountExpiring => Command::CountExpiring,
+        KeyspaceRequest::Size => Command::Size,
         KeyspaceRequest::Page { cursor, count, filter } => {
             let value_type = ByteString(filter.value_type.map_or("", ValueType::name).as_bytes());
             Command::Page {
@@ -189,6 +194,7 @@ pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceR
     let request = match command {
         Command::Count => KeyspaceRequest::Count,
         Command::CountExpiring => KeyspaceRequest::CountExpiring,
+        Command::Size => KeyspaceRequest::Size,
         Command::Page { cursor, count, pattern, value_type } => {
             let filter = KeyFilter {
                 pattern: owned(pattern),
@@ -236,6 +242,7 @@ pub(super) fn encode_response(result: &Result<KeyspaceReply, KeyspaceError>) -> 
         Ok(KeyspaceReply::Fields(fields)) => Response::Fields(fields.clone()),
         Ok(KeyspaceReply::TopKeys(top)) => Response::TopKeys(top.clone()),
         Ok(KeyspaceReply::Sample(sample)) => Response::Sample(sample.clone()),
+        Ok(KeyspaceReply::Size(size)) => Response::Size(*size),
         Err(
             KeyspaceError::NotDone
             | KeyspaceError::OtherLeader
@@ -284,6 +291,7 @@ pub(super) fn decode_response(
         Response::Fields(fields) => KeyspaceReply::Fields(fields),
         Response::TopKeys(top) => KeyspaceReply::TopKeys(top),
         Response::Sample(sample) => KeyspaceReply::Sample(sample),
+        Response::Size(size) => KeyspaceReply::Size(size),
         Response::NotDone => return Some(Err(KeyspaceError::NotDone)),
         Response::TooFewReplicas => return Some(Err(KeyspaceError::TooFewReplicas)),
         Response::DisksBehind => return Some(Err(KeyspaceError::DisksBehind)),

@@ -12,6 +12,7 @@ use scatterhoard_store::{
 };
 use tokio::time::Instant;
 
+use super::databases::size_of;
 use super::inspect::{count_tagged_in, key_fields, top_keys};
 use super::sample::sample;
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
@@ -58,6 +59,10 @@ pub(super) async fn execute(
     match request {
         KeyspaceRequest::Count => count(Store::keys_count).await,
         KeyspaceRequest::CountExpiring => count(Store::expires_count).await,
+        KeyspaceRequest::Size => {
+            read(partition, deadline, |store, now| KeyspaceReply::Size(size_of(core, store, now)))
+                .await
+        }
         KeyspaceRequest::Page { cursor, count, filter } => {
             pages(partition, deadline, (*cursor, *count), filter).await
         }

@@ -10,6 +10,7 @@ use super::inspect::Field;
 use super::message::{decode_request, decode_response, encode_request, encode_response};
 use super::sample::{Sample, SampledKey, Share};
 use super::{InvalidateScope, KeyFilter, KeyspaceError, KeyspaceReply, KeyspaceRequest};
+use crate::admin::info::DatabaseSize;
 
 const PARTITION: PartitionId = PartitionId::new(513);
 
@@ -73,6 +74,18 @@ fn check(transcript: &mut Transcript, exchanges: Vec<Exchange>) {
         assert_eq!(decode_response(block.bytes("response").into(), &request), Some(response));
         assert_eq!(decode_request(block.bytes("request").into()), Some((PARTITION, 1750, request)));
     }
+}
+
+#[test]
+fn keyspace_messages_are_those_of_0_1_6() {
+    let size = DatabaseSize {
+        keys_count: 9,
+        expires_count: 8,
+        mean_ttl_ms: 300,
+        expiring_hashes_count: 2,
+    };
+    let exchanges = vec![("size", KeyspaceRequest::Size, Ok(KeyspaceReply::Size(size)))];
+    check(&mut Transcript::open("0.1.6/keyspace.txt"), exchanges);
 }
 
 #[test]
