@@ -106,7 +106,7 @@ impl Cluster {
     }
 
     /// Sends one command per key, in batches of a thousand; `words` returns the command for a key. Returns
-    /// the replies.
+    /// the replies. The commands are declared independent, so that a batch takes one round.
     pub fn send_command_per_key(
         &mut self,
         connection: &Connection,
@@ -116,9 +116,11 @@ impl Cluster {
         let mut replies = Vec::with_capacity(keys.len());
         for start in keys.clone().step_by(1000) {
             let lines: Vec<_> = (start..keys.end.min(start + 1000)).map(&words).collect();
-            replies.extend(
-                self.send_command(connection, &lines.join("\n")).lines().map(str::to_owned),
-            );
+            let batch =
+                format!("CLIENT INDEPENDENT ON\n{}\nCLIENT INDEPENDENT OFF", lines.join("\n"));
+            let all = self.send_command(connection, &batch);
+            let own = all.strip_prefix("OK\n").and_then(|it| it.strip_suffix("\nOK"));
+            replies.extend(own.unwrap_or(&all).lines().map(str::to_owned));
         }
         replies
     }

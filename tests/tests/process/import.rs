@@ -95,7 +95,8 @@ fn a_wrong_target_is_refused_and_replace_overwrites_only_the_same_names() {
     let (mut source, mut target) = (Server::open(from, 0), Server::open(to, 0));
     source.run("SET string new");
     source.run_each(2000, |i| format!("RPUSH list {i}"));
-    target.run("MSET string old other old");
+    target.run("SET string old");
+    target.run("SET other old");
     target.run_each(2000, |_| "RPUSH list old".to_owned());
     target.run("EXPIRE list 1000");
 

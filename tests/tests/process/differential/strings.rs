@@ -77,7 +77,7 @@ const SHAPES: &[Shape] = &[
     (2, "psetex", &[Key, Ttl, Value], &[]),
     (2, "setnx", &[Key, Value], &[]),
     (3, "mget", &[Key, Key], &[&[Key], &[Key]]),
-    (3, "mset", &[Near, Value], &[&[Near, Value], &[Near, Value]]),
+    (3, "mset", &[Key, Value], &[&[Key, Value], &[Key, Value]]),
     (2, "msetnx", &[Near, Value], &[&[Near, Value], &[Near, Value]]),
     (3, "incr", &[Key], &[]),
     (3, "decr", &[Key], &[]),
