@@ -215,7 +215,7 @@ impl RuntimeConfig {
         self.maxmemory_policy()
     }
 
-    /// Only for `control/shared_policy.rs`, which orders the changes.
+    /// Only for `control/settings/shared_policy.rs`, whose changes are ordered.
     pub(crate) fn set_policy(&self, policy: Policy) {
         self.maxmemory_policy.set(format::LiveFormat::encode(&format::EvictionPolicy, policy));
     }

@@ -428,9 +428,9 @@ impl Users {
         adoption
     }
 
-    /// Changes `requirepass`. Empty: there is none.
-    pub(crate) fn set_requirepass(&self, password: &[u8]) {
-        self.update(|state| state.requirepass = hash_of(password));
+    /// Changes `requirepass`.
+    pub(crate) fn set_requirepass(&self, hash: Option<PasswordHash>) {
+        self.update(|state| state.requirepass = hash);
     }
 
     fn update(&self, change: impl FnOnce(&mut State)) {

@@ -4,6 +4,8 @@ pub(crate) mod cluster_settings;
 pub(crate) mod compression_mode;
 pub(crate) mod conf_record;
 pub(crate) mod setting_warnings;
+pub(crate) mod shared_change;
+pub(crate) mod shared_password;
 pub(crate) mod shared_policy;
 
 use std::sync::Arc;
@@ -13,5 +15,6 @@ use std::sync::Arc;
 pub(crate) struct SettingsState {
     /// Held while the mode of compression is saved.
     compression_turn: Arc<tokio::sync::Mutex<()>>,
-    pub(crate) policy_changes: shared_policy::PolicyChanges,
+    pub(crate) policy_changes: shared_change::Changes,
+    password_changes: shared_change::Changes,
 }

@@ -26,7 +26,8 @@ use crate::control::observation::clock_sync;
 use crate::control::observation::links;
 use crate::control::recovery::answer::{self, FinalsRequest, FolderRequest};
 use crate::control::recovery::{ballot, ended, retire, without_map};
-use crate::control::settings::shared_policy;
+use crate::control::settings::shared_password::PasswordRequest;
+use crate::control::settings::{shared_change, shared_policy};
 use crate::invalidation::near_cache;
 use crate::invalidation::tracking::relay;
 use crate::partition::eviction::demand;
@@ -220,6 +221,11 @@ impl PeerService {
             RequestKind::SetPolicy => request.handle_later(tasks, |it, reply| async move {
                 reply.respond(shared_policy::handle_request(&core.control, it).await);
             }),
+            RequestKind::SetPassword => {
+                request.answer_later(tasks, |it: PasswordRequest| async move {
+                    shared_change::handle_request(&core.control, it).await
+                })
+            }
             RequestKind::Keyspace => {
                 request.answer_later(tasks, |it| async move { keyspace::serve(&core, it).await })
             }

@@ -83,6 +83,8 @@ request_kinds! {
     Evict = 0x41,
     /// Sets the eviction policy of the target.
     SetPolicy = 0x40,
+    /// Sets the `requirepass` of the target.
+    SetPassword = 0x50,
     /// Reports the seal of a partition that is being reshaped.
     Seal = 0x42,
     /// As `ReplicaInfo`, with the content of the data folder. Sent while persistence is on.
@@ -117,7 +119,7 @@ request_kinds! {
     Tracking = 0x4a,
     /// Redirects the invalidations of a tracking client to a connection of the target.
     RedirectTracking = 0x4b,
-    /// Lists, kills or unblocks clients of the target.
+    /// Lists, kills, unblocks or pauses clients of the target.
     Clients = 0x4d,
     /// Requests lines for `MONITOR`.
     Monitor = 0x4e,
@@ -167,7 +169,7 @@ mod tests {
     #[test]
     fn all_numbers_are_in_the_range_of_this_crate() {
         for kind in (0..=u8::MAX).filter_map(RequestKind::from_number) {
-            assert!((0x20..0x50).contains(&kind.number()), "{kind:?}");
+            assert!((0x20..0x80).contains(&kind.number()), "{kind:?}");
         }
     }
 }

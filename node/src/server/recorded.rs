@@ -7,7 +7,9 @@ use scatterhoard_wire::{decode, encode};
 use serde_json::{Value, json};
 
 use crate::admin::status::PartitionReport;
-use crate::control::settings::shared_policy::{self, PolicyRequest, Stamp};
+use crate::control::settings::shared_change::Stamp;
+use crate::control::settings::shared_password::PasswordRequest;
+use crate::control::settings::shared_policy::{self, PolicyRequest};
 use crate::partition::eviction::demand::{EvictRequest, EvictResponse};
 use crate::peer::kind::RequestKind;
 use crate::server::clients::message::{ClientsRequest, ClientsResponse};
@@ -32,6 +34,7 @@ fn every_kind_of_request_is_in_recorded_traffic() {
         "0.1.3/request-kinds.txt",
         "0.1.4/request-kinds.txt",
         "0.1.5/request-kinds.txt",
+        "0.1.6/request-kinds.txt",
     ];
     for mut listed in lists.map(Transcript::open) {
         recorded.extend(listed.blocks().flat_map(|block| block.bytes("number")));
@@ -71,7 +74,22 @@ fn messages_for_clients_are_those_of_0_1_1() {
     transcript.check_serde::<ClientsRequest>("requests", &mut variants, requests);
     let responses = json!([{"count": 3, "lines": [[9, "a"]], "has_more_lines": true}]);
     transcript.check_serde::<ClientsResponse>("responses", &mut variants, responses);
+    let pauses = json!([
+        {"action": {"Pause": {"timeout_ms": 300, "only_writes": true}}, "conditions": []},
+        {"action": "Unpause", "conditions": []},
+    ]);
+    let mut later = Transcript::open("0.1.6/clients.txt");
+    later.check_serde::<ClientsRequest>("pauses", &mut variants, pauses);
     variants.assert_complete();
+}
+
+#[test]
+fn messages_for_passwords_are_those_of_0_1_6() {
+    let request =
+        |value| json!({"stamp": {"time_ms": 300, "node": 7}, "value": value, "age_ms": 9});
+    let requests = json!([None, Some([0xab_u8; 32])].map(request));
+    let mut transcript = Transcript::open("0.1.6/password.txt");
+    transcript.check_serde::<PasswordRequest>("requests", &mut Variants::default(), requests);
 }
 
 #[test]
@@ -99,7 +117,7 @@ fn messages_for_policies_are_those_of_0_1_4() {
     let mut transcript = Transcript::open("0.1.4/eviction.txt");
     let mut variants = Variants::default();
     let stamp = json!({"time_ms": 300, "node": 7});
-    let requests = json!([{"stamp": stamp, "policy": 2, "age_ms": 9}]);
+    let requests = json!([{"stamp": stamp, "value": 2, "age_ms": 9}]);
     transcript.check_serde::<PolicyRequest>("requests", &mut variants, requests);
     transcript.check_serde::<Stamp>("responses", &mut variants, json!([stamp]));
     let numbers = transcript.block("policies");

@@ -82,7 +82,7 @@ fn an_unchanged_file_replaces_the_users_only_on_request() {
 }
 
 #[test]
-fn requirepass_belongs_to_one_node_until_a_rule_sets_passwords() {
+fn requirepass_reaches_all_nodes_and_replaces_the_passwords_of_rules() {
     let cluster = Cluster::with_flags(2, &["--requirepass", "a"]);
     let accepted = || {
         [0, 1].map(|node| {
@@ -95,9 +95,9 @@ fn requirepass_belongs_to_one_node_until_a_rule_sets_passwords() {
         send(&cluster, 0, "AUTH a; ACL SETUSER default -keys; CONFIG SET requirepass b"),
         "OK"
     );
-    assert_eq!(accepted(), ["b", "a"]);
+    assert_eq!(accepted(), ["b", "b"]);
     assert_eq!(send(&cluster, 0, "AUTH b; ACL SETUSER default >c"), "OK");
-    assert_eq!(accepted(), ["bc", "ac"]);
+    assert_eq!(accepted(), ["bc", "bc"]);
     assert_eq!(send(&cluster, 0, "AUTH b; CONFIG SET requirepass d"), "OK");
     assert_eq!(accepted(), ["d", "d"]);
 }

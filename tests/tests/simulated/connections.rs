@@ -1,5 +1,6 @@
 //! `CLIENT` commands across nodes, in simulated time.
 
+mod all_nodes;
 mod buffers;
 mod monitor;
 mod select;

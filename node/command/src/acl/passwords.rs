@@ -38,6 +38,18 @@ impl PasswordHash {
     }
 }
 
+impl From<[u8; 32]> for PasswordHash {
+    fn from(bytes: [u8; 32]) -> Self {
+        Self(bytes)
+    }
+}
+
+impl From<PasswordHash> for [u8; 32] {
+    fn from(hash: PasswordHash) -> Self {
+        hash.0
+    }
+}
+
 impl fmt::Display for PasswordHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))

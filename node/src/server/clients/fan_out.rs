@@ -1,4 +1,4 @@
-//! Sends `CLIENT LIST`, `KILL` and `UNBLOCK` to all members at once, and merges their responses.
+//! Sends `CLIENT LIST`, `KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE` to all members at once, and merges their responses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::server::context::ServerContext;
 /// Maximum wait for a member: the time after which it counts as unresponsive.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The effect of a kill or an unblock.
+/// The effect of a request that is no listing.
 pub(crate) struct Affected {
     pub(crate) clients_count: u64,
     /// Names of the members that may be running, and have not answered. They may still execute the request.
@@ -85,7 +85,7 @@ async fn list_node(
     }
 }
 
-/// Kills or unblocks clients. No request is repeated: it could hit a later connection or command.
+/// Kills, unblocks or pauses clients. No request is repeated: it could hit a later connection or command.
 pub(crate) async fn apply(
     core: &ServerContext,
     scope: Scope,
@@ -120,8 +120,20 @@ async fn apply_at(
     if let Ok(response) = request.call(peers, member_target(at), deadline).await {
         return Some(response.count);
     }
+    has_ended(core, at, deadline).await.then_some(0)
+}
+
+/// The names of those among some silent members whose processes may be running.
+pub(crate) async fn names_of_running(core: &ServerContext, silent: &[Member]) -> Vec<String> {
+    let deadline = Instant::now() + ANSWER_TIMEOUT;
+    let probes: Vec<_> = silent.iter().map(|member| has_ended(core, member, deadline)).collect();
+    let results = silent.iter().zip(join_all(probes).await);
+    results.filter(|(_, has_ended)| !has_ended).map(|(member, _)| member.name.clone()).collect()
+}
+
+async fn has_ended(core: &ServerContext, member: &Member, deadline: Instant) -> bool {
     // Only a new connection shows that the port is closed.
     let probe = ClientsRequest { action: Action::Kill, conditions: vec![Condition::NO_CLIENT] };
-    let _ignored = probe.call_once(peers, member_target(at), deadline).await;
-    peers.is_refusing(at.endpoints.peer).then_some(0)
+    let _ignored = probe.call_once(&core.shared.peers, member_target(member), deadline).await;
+    core.shared.peers.is_refusing(member.endpoints.peer)
 }

@@ -1,8 +1,8 @@
-//! `CLIENT LIST`, `KILL` and `UNBLOCK` as requests to one node, and their execution there.
+//! `CLIENT LIST`, `KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE` as requests to one node, and their execution there.
 
 use std::time::Duration;
 
-use scatterhoard_command::{ClientFilter, ClientKind, ClientMatch, UnblockMode};
+use scatterhoard_command::{ClientFilter, ClientKind, ClientMatch, PauseScope, UnblockMode};
 use scatterhoard_ring::NodeId;
 use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,10 @@ const PAGE_BYTES: usize = 256 << 10;
 /// Maximum wait for a blocking command that is asking its leader. Well below the timeout of the request.
 const SETTLE_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// An action for the clients that meet all conditions.
+/// Maximum duration of a pause. A longer one is a mistake.
+const PAUSE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// An action for the clients that meet all conditions. A pause is for all clients.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct ClientsRequest {
     pub(crate) action: Action,
@@ -27,9 +30,19 @@ pub(crate) struct ClientsRequest {
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Action {
-    List { after_id: u64 },
+    List {
+        after_id: u64,
+    },
     Kill,
-    Unblock { with_error: bool },
+    Unblock {
+        with_error: bool,
+    },
+    /// Needs cluster version 7, like `Unpause`.
+    Pause {
+        timeout_ms: u64,
+        only_writes: bool,
+    },
+    Unpause,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -128,6 +141,16 @@ impl ClientsRequest {
         let mut range = match self.action {
             Action::List { after_id } => after_id.saturating_add(1)..=u64::MAX,
             Action::Kill | Action::Unblock { .. } => 0..=u64::MAX,
+            Action::Pause { timeout_ms, only_writes } => {
+                let scope = if only_writes { PauseScope::Writes } else { PauseScope::All };
+                let length = Duration::from_millis(timeout_ms).min(PAUSE_MAX);
+                core.clients.pause(scope, Instant::now() + length);
+                return ClientsResponse::default();
+            }
+            Action::Unpause => {
+                core.clients.unpause();
+                return ClientsResponse::default();
+            }
         };
         if let Some(Condition::Ids(ids)) = self.conditions.first()
             && let [id] = ids[..]
@@ -156,6 +179,7 @@ impl ClientsRequest {
                     settle(&client).await;
                     response.count += u32::from(client.signal(Signal::Unblock(mode)));
                 }
+                Action::Pause { .. } | Action::Unpause => unreachable!("they select no clients"),
             }
         }
         response

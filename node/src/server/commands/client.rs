@@ -1,8 +1,8 @@
 //! `CLIENT …`: commands about this connection and others.
 
-use std::time::Duration;
-
-use scatterhoard_command::{ClientAttribute, ClientCommand, ClientMatch, CommandError, ReplyMode};
+use scatterhoard_command::{
+    ClientAttribute, ClientCommand, ClientMatch, CommandError, PauseScope, ReplyMode,
+};
 use scatterhoard_resp::Encoder;
 use tokio::time::Instant;
 
@@ -10,10 +10,8 @@ use super::other_clients::KillForm;
 use super::{ConnectionState, NextAction, SuppressedReplies};
 use crate::config::AnyKeyReads;
 use crate::origin::Origin;
+use crate::server::clients::message::Action;
 use crate::server::context::ServerContext;
-
-/// Maximum duration of a pause. A longer one is a mistake.
-const PAUSE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 const NEAR_WRONG_PORT: &str = "CLIENT NEAR is for the any-key port: on this one every read is \
     served by the leader of its key";
@@ -75,14 +73,10 @@ impl ConnectionState {
             }
             ClientCommand::Reply(mode) => self.set_reply_mode(mode, &mut reply),
             ClientCommand::Pause { timeout_ms, scope } => {
-                let length = Duration::from_millis(timeout_ms).min(PAUSE_MAX);
-                self.core.clients.pause(scope, Instant::now() + length);
-                reply.ok();
+                let only_writes = scope == PauseScope::Writes;
+                self.change_pause(Action::Pause { timeout_ms, only_writes }, &mut reply).await;
             }
-            ClientCommand::Unpause => {
-                self.core.clients.unpause();
-                reply.ok();
-            }
+            ClientCommand::Unpause => self.change_pause(Action::Unpause, &mut reply).await,
             ClientCommand::TrackingOn(options) => self.enable_tracking(&options, &mut reply).await,
             ClientCommand::TrackingOff => {
                 self.disable_tracking();

@@ -16,12 +16,15 @@ use crate::clock::WallClock as _;
 use crate::config::{self, Config, SETTINGS, Scope, Setter, Setting, TextKind, UnusedSetting};
 use crate::control::settings::cluster_settings::ClusterSetting;
 use crate::control::settings::compression_mode;
-use crate::control::settings::shared_policy;
+use crate::control::settings::shared_change;
+use crate::control::settings::shared_password::Requirepass;
+use crate::control::settings::shared_policy::PolicyNumber;
 use crate::origin::Origin;
 use crate::runtime_config::save_rules::SaveRules;
 use crate::runtime_config::{
     PERSISTENCE_ADVICE, SettingError, parse_bytes, parse_integer, parse_output_limit,
 };
+use crate::server::clients::fan_out;
 use crate::server::context::ServerContext;
 
 /// Stores a value that has been checked.
@@ -93,11 +96,11 @@ static DELEGATED: [Delegated; 8] = [
         name: "requirepass",
         get: |core| if core.shared.users.requirepass().is_some() { HIDDEN } else { "" }.to_owned(),
         parse: |core, text| {
-            let password = text.to_vec();
-            if password.is_empty() && core.shared.users.is_protected {
+            if text.is_empty() && core.shared.users.is_protected {
                 return Err(SettingError::Unprotected);
             }
-            Ok(Box::new(move |state| state.core.shared.users.set_requirepass(&password)))
+            let password = Requirepass::of(text);
+            Ok(Box::new(move |state| shared_change::set_here(&state.core.control, password)))
         },
     },
     Delegated {
@@ -179,9 +182,11 @@ impl ConnectionState {
         settings: &[(&[u8], &[u8])],
         reply: &mut Encoder<'_>,
     ) {
-        if parsed.policy.is_some()
+        let password = settings.iter().rfind(|it| it.0.eq_ignore_ascii_case(b"requirepass"));
+        let password = password.map(|&(_, password)| password);
+        if (parsed.policy.is_some() || password.is_some())
             && self.origin == Origin::AnyKey
-            && !Box::pin(shared_policy::wait_for_admission(&self.core.control)).await
+            && !Box::pin(shared_change::wait_for_admission(&self.core.control)).await
         {
             return self.put_error(reply, &CommandError::Loading);
         }
@@ -190,8 +195,7 @@ impl ConnectionState {
                 return self.put_error_text(reply, &failure(setting.name(), error));
             }
         }
-        if let Some((_, password)) =
-            settings.iter().find(|it| it.0.eq_ignore_ascii_case(b"requirepass"))
+        if let Some(password) = password
             && self.core.shared.users.has_shared_default_passwords()
             && let Err(error) = self.set_default_password(password).await
         {
@@ -209,7 +213,25 @@ impl ConnectionState {
         if settings.iter().any(|it| it.0.eq_ignore_ascii_case(compression_mode::NAME.as_bytes())) {
             Box::pin(compression_mode::save(&self.core.control)).await;
         }
-        reply.ok();
+        match password.filter(|_| self.origin == Origin::AnyKey) {
+            Some(password) => Box::pin(self.share_password(password, reply)).await,
+            None => reply.ok(),
+        }
+    }
+
+    /// Replies with an error if a running member may still lack the password.
+    async fn share_password(&self, password: &[u8], reply: &mut Encoder<'_>) {
+        let password = Requirepass::of(password);
+        let missed = shared_change::set_everywhere(&self.core.control, password).await;
+        let names = fan_out::names_of_running(&self.core, &missed).await.join(", ");
+        if names.is_empty() {
+            return reply.ok();
+        }
+        let text = format!(
+            "no answer from node {names}, which keeps its requirepass until it answers (all other nodes have the new one); \
+             see `hoard status`"
+        );
+        self.put_error_text(reply, &text);
     }
 
     /// Parses all settings, or returns the error of one of them. A setting that cannot be changed is accepted
@@ -248,9 +270,10 @@ impl ConnectionState {
     }
 
     async fn set_policy(&self, policy: Policy) {
+        let (control, policy) = (&self.core.control, PolicyNumber::of(policy));
         match self.origin {
-            Origin::AnyKey => shared_policy::set_everywhere(&self.core.control, policy).await,
-            Origin::Cluster | Origin::Peer => shared_policy::set_here(&self.core.control, policy),
+            Origin::AnyKey => _ = shared_change::set_everywhere(control, policy).await,
+            Origin::Cluster | Origin::Peer => shared_change::set_here(control, policy),
         }
     }
 

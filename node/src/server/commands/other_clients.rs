@@ -1,9 +1,12 @@
-//! `CLIENT LIST`, `KILL` and `UNBLOCK`: for this node on the cluster port, and for all nodes on the any-key port.
+//! `CLIENT LIST`, `KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE`: for this node on the cluster port, and for all nodes on the any-key
+//! port.
 
 use scatterhoard_command::{ClientFilter, ClientMatch, CommandError, UnblockMode};
 use scatterhoard_resp::Encoder;
+use scatterhoard_ring::Feature;
 
 use super::{ConnectionState, NextAction};
+use crate::pubsub::Scope;
 use crate::server::clients::fan_out::{self, Affected};
 use crate::server::clients::message::{Action, ClientsRequest, Condition};
 use crate::server::errors::ErrorReply;
@@ -76,6 +79,23 @@ impl ConnectionState {
             Ok(count) => reply.integer(count),
             Err(text) => self.put_error_text(reply, &text),
         }
+    }
+
+    /// Begins or ends a pause.
+    pub(super) async fn change_pause(&self, action: Action, reply: &mut Encoder<'_>) {
+        let is_shared = self.core.shared.allows(Feature::SharedPause);
+        let scope = if is_shared { self.scope() } else { Scope::Node };
+        let request = ClientsRequest { action, conditions: Vec::new() };
+        let silent = Box::pin(fan_out::apply(&self.core, scope, &request)).await.silent_members;
+        if silent.is_empty() {
+            return reply.ok();
+        }
+        let text = format!(
+            "no answer from node {}, whose clients may be unaffected (those of all other nodes are affected); see \
+             `hoard status`, and try again",
+            silent.join(", ")
+        );
+        self.put_error_text(reply, &text);
     }
 }
 
