@@ -206,9 +206,8 @@ def continuous_writes(machines: Machines) -> Iterator[None]:
     print(f"all {len(keys)} acknowledged keys exist", flush=True)
 
 
-def files_of_redis(machines: Machines) -> dict[Path, bytes]:
-    folder = machines.directory / "1/data"
-    return {it: it.read_bytes() for it in [folder / "dump.rdb", *(folder / "appendonlydir").iterdir()]}
+def files_of_redis(folder: Path) -> dict[str, bytes]:
+    return {it.name: it.read_bytes() for it in [folder / "dump.rdb", *(folder / "appendonlydir").iterdir()]}
 
 
 def migrate(machines: Machines) -> None:
@@ -226,7 +225,7 @@ def migrate(machines: Machines) -> None:
         machines.run(1, check)
         machines.run(1, shut_down)
         old.wait(TIMEOUT_SECONDS)
-        files = files_of_redis(machines)
+        files = files_of_redis(machines.directory / "1/data")
         first = machines.serve(1, take_over)
         require_contents(machines, 1, expected)
     kill(queue.worker)
@@ -243,7 +242,8 @@ def migrate(machines: Machines) -> None:
         kill(first)
         for machine in [2, 3]:
             require_contents(machines, machine, expected)
-    require(files_of_redis(machines) == files, "the files of Redis were changed")
+    originals = files_of_redis(machines.directory / "1/data/redis-originals")
+    require(originals == files, "the files of Redis were changed")
 
     kill(queue.worker)
     machines.run(1, *page_lines("Go back to Redis", "sh"))

@@ -1,6 +1,6 @@
 //! Export of keys and functions as an RDB file, for `SYNC` and `HOARD.EXPORT`.
 //!
-//! A task [copies](copies) one partition after the other, each at one instant, and waits for its reader. While a member may be
+//! A task [copies] one partition after the other, each at one instant, and waits for its reader. While a member may be
 //! too old to send such copies, it reads the keys page by page from their leaders instead, in the order of a scan.
 //!
 //! A survey of all keys comes first: the version is at the start of a file, and `SYNC` has no errors after its first byte.
