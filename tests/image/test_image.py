@@ -96,27 +96,27 @@ class InPlaceOfRedis(Case):
                 node = self.start(command, **fields)
                 self.assertIn("NOAUTH", node.ask("get old"))
                 self.assertEqual(node.ask("incr old", "pw"), "2")
-                self.assertEqual((node.user(), node.open_ports()), (user, {6379, 7379}))
+                self.assertEqual((node.user(), node.open_ports()), (user, {6379}))
                 self.assertEqual(node.stop(), 0, node.log())
                 self.assertEqual(self.start(command, **fields).ask("get old", "pw"), "2")
 
     def test_without_a_password_clients_outside_get_both_remedies(self):
         for command in ["", "redis-server --appendonly yes", "--requirepass ''"]:
             node = self.start(command)
-            self.assertEqual(node.open_ports(), {6379, 7379})
+            self.assertEqual(node.open_ports(), {6379})
             for port in node.open_ports():
                 self.assertRegex(node.ask("set k 1", port=port), "^DENIED.*--requirepass.*--protected-mode no")
             self.assertEqual(node.execute("redis-cli", "exists", "k").stdout, "0\n")
             node.stop()
         node = self.start("--protected-mode no")
-        self.assertEqual((node.ask("set k 1"), node.open_ports()), ("OK", {6379, 7379}))
+        self.assertEqual((node.ask("set k 1"), node.open_ports()), ("OK", {6379}))
 
     def test_the_port_of_a_file_is_kept(self):
         self.data.mkdir()
         (self.data / "redis.conf").write_text("requirepass pw\nport 6400\n")
         for command, variables in [("--config redis.conf", {}), ("redis-server", {"HOARD_CONFIG": "redis.conf"})]:
             node = self.start(command, environment=variables, healthcheck={})
-            self.assertEqual(node.open_ports(), {6400, 7400})
+            self.assertEqual(node.open_ports(), {6400})
             node.stop()
 
     def test_variables_of_a_kubernetes_service_are_no_settings(self):

@@ -242,7 +242,7 @@ fn a_crash_between_a_step_forward_and_back_repeats_no_token() {
         let mut cluster = Cluster::builder(1).persistence(mode).build(36);
         cluster.wait(2 * SECOND);
         if hangs {
-            cluster.disk(1).fail(DiskFault::Stalled);
+            cluster.disk(1).fail(DiskFault::SyncsStalled);
         }
         cluster.clock(1).jump(HOUR, false);
         cluster.wait(SECOND / 4);
@@ -262,7 +262,7 @@ fn a_slow_disk_between_a_step_forward_and_back_repeats_no_token() {
     let mut cluster = Cluster::builder(1).persistence(EverySecond).build(37);
     cluster.clock(1).jump(HOUR, false);
     cluster.wait(3 * SECOND);
-    cluster.disk(1).fail(DiskFault::Stalled);
+    cluster.disk(1).fail(DiskFault::SyncsStalled);
     cluster.wait(25 * SECOND);
     let before = token(&mut cluster);
     cluster.crash(1);

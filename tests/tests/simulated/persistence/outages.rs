@@ -144,7 +144,7 @@ fn a_node_that_has_left_keeps_no_data_and_is_not_waited_for() {
         let mut it = Scenario::new(4, mode);
         it.cluster.leave(4);
         it.cluster.wait_until("n4 has left", |it| it.members_known_to(4) == 0 && it.is_stable());
-        assert_eq!(it.cluster.disk(4).names(""), ["join", "node"]);
+        assert_eq!(it.cluster.disk(4).names(""), ["join", "node", "redis-conf"]);
         it.end(&ALL, PowerCut);
         it.start(&ALL);
         it.verify();
