@@ -84,8 +84,9 @@ fn after_sigterm_a_node_outstays_its_timeout_to_hand_over_the_last_copy() {
         let mut connection = Connection::open(cluster.ports(node).any_key(), TIMEOUT).unwrap();
         connection.call(words).unwrap()
     };
-    let fill = b"for i = 1, 400 do redis.call('SET', i, string.rep('x', 10000)) end";
-    call(&cluster, 0, &[b"EVAL", fill, b"0"]);
+    let fill = b"for i = 1, 400 do redis.call('SET', KEYS[1] .. i, string.rep('x', 10000)) end";
+    call(&cluster, 0, &[b"EVAL", fill, b"1", b"{a}"]);
+    assert_eq!(call(&cluster, 0, &[b"DBSIZE"]), Value::Integer(400));
     let seed = cluster.ports(0).peer().to_string();
     let heir = cluster.add_node(&["--join", &seed]);
     wait_until("it has joined", TIMEOUT, || cluster.members_count(0) == 2);

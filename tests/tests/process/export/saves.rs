@@ -24,7 +24,7 @@ fn next_second(server: &mut Server) -> i64 {
 
 #[test]
 fn without_persistence_the_errors_name_the_way_out() {
-    let cluster = Cluster::new(1);
+    let cluster = Cluster::with_flags(1, &["--fsync", "off"]);
     let addr = cluster.ports(0).any_key();
     for line in ["SAVE", "BGSAVE SCHEDULE", "BGREWRITEAOF", "CONFIG SET appendfsync always"] {
         let error = error_of(addr, line);
