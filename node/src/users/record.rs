@@ -289,7 +289,11 @@ mod tests {
             users: users(parts.next().unwrap()),
             requirepass: super::super::hash_of(requirepass.as_bytes()),
             disabled: parts.map(str::to_owned).collect(),
-            settings: RecordedSettings::of(&Config::default()),
+            settings: RecordedSettings::of(&Config {
+                replaces_redis: true,
+                data_dir: Some("data".into()),
+                ..Config::default()
+            }),
         }
     }
 
@@ -362,7 +366,8 @@ mod tests {
             "users": {"D2M0ZfihooDgvg7d": "T/JLznj6DeHhTx6e", "sq3SDYT2jjXfeiF2": "9S902KTlqFdGmXWY"},
             "default_passwords": "jpyaEzuXzWZCtXE+",
             "disabled": ["del"],
-            "settings": {"fsync": null, "replicas_min": 1, "event_bits": 0}
+            "settings": {"fsync": null, "replicas_min": 1, "event_bits": 0},
+            "member_key": "bExXFTaRal+wfik4"
         }"#;
         let record = Record::of(&file("app on >secret ~a +get|del", "hunter2"), 7);
         assert_eq!(serde_json::from_str::<Record>(text).unwrap(), record);

@@ -3,7 +3,7 @@ use std::time::Duration;
 use clap::Parser;
 
 use super::*;
-use scatterhoard_node::{AnyKeyOrder, AnyKeyReads, PreferredEndpoint, Roles};
+use scatterhoard_node::{AnyKeyOrder, AnyKeyReads, PreferredEndpoint, Roles, Sharding};
 
 use crate::args::{Cli, Command, one_line};
 
@@ -72,7 +72,8 @@ fn protected_databases_add_up_in_repeated_flags_and_arrays() {
 #[test]
 fn without_settings_the_defaults_hold() {
     let settings = settings("", None).unwrap();
-    assert_eq!(format!("{:?}", settings.config), format!("{:?}", Config::default()));
+    let default = Config { ports_mode: Some(Sharding::Sharded), ..Config::default() };
+    assert_eq!(format!("{:?}", settings.config), format!("{default:?}"));
     assert_eq!(settings.threads, 1);
 }
 
@@ -405,6 +406,7 @@ fn the_settings_file_of_the_package_is_valid() {
         leave_timeout: shipped.leave_timeout,
         marks: shipped.marks.clone(),
         data_dir: Some("/var/lib/hoard/data".into()),
+        ports_mode: Some(Sharding::Sharded),
         ..Config::default()
     };
     assert_eq!(format!("{shipped:?}"), format!("{default:?}"));

@@ -6,7 +6,7 @@ use scatterhoard_ring::Slot;
 use scatterhoard_store::{
     EntryVersion, LogEntry, LoggedStep, Overlay, ReplaceCause, Reply, Step, Store, UnixMillis,
     Write, encode_flush, encode_header_of, encode_invalidate_prefix_in, encode_invalidate_tag,
-    encode_receipt, encode_seal, encode_step,
+    encode_receipt, encode_seal, encode_step, encode_step_back,
 };
 
 /// An entry with one step.
@@ -47,9 +47,10 @@ pub(super) fn replace(store: &Store, now: UnixMillis, from: &str, to: &str) -> V
 pub(super) fn encoded_again(entry: &[u8], replies: &[Reply<'_>]) -> Vec<u8> {
     let version = if entry[0] == 1 { EntryVersion::V1 } else { EntryVersion::V2 };
     let (entry, mut out) = (LogEntry::parse(entry).expect("a valid entry"), Vec::new());
-    match entry.seal() {
-        Some(attempt) => encode_seal(&mut out, entry.timestamp(), attempt),
-        None => encode_header_of(version, &mut out, entry.timestamp()),
+    match (entry.seal(), entry.step_back_from()) {
+        (Some(attempt), _) => encode_seal(&mut out, entry.timestamp(), attempt),
+        (None, Some(latest)) => encode_step_back(&mut out, entry.timestamp(), latest),
+        (None, None) => encode_header_of(version, &mut out, entry.timestamp()),
     }
     for (step, reply) in entry.steps().zip(replies) {
         match step.expect("a valid step") {
