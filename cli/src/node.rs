@@ -218,7 +218,9 @@ async fn serve_as_member(
         biased;
         signal = stop.first_request() => {
             info!(reason = signal, "leaving; a second signal stops the process immediately");
-            finish(node, node.stop(leave_timeout), stop).await.map(Ending::Break)
+            let code = finish(node, node.stop(leave_timeout), stop).await?;
+            default_folder::remove_if_empty(node, settings);
+            Ok(Ending::Break(code))
         }
         () = requested_leave => finish(node, async {}, stop).await.map(Ending::Break),
         never = announce(node, settings) => match never {},

@@ -477,6 +477,7 @@ impl Node {
             let started_at = Instant::now();
             uses::log_all(&self.core.partitions, timeout).await;
             Box::pin(redis_files::stop::write_last_files(&self.core, timeout / 2)).await;
+            let led = self.core.partitions.routing.load().all_led();
             let timeout = timeout.saturating_sub(started_at.elapsed());
             health::release_leaderships(&self.core.control, timeout.min(RELEASE_MAX));
             let _late =
@@ -484,8 +485,16 @@ impl Node {
                     .await;
             self.core.partitions.groups_closed.cancel();
             self.core.partitions.groups.close_all().await;
+            persistence::record_if_empty(&self.core.partitions, &led);
             info!("stopped; the data folder is kept");
         })
+    }
+
+    /// After [`Self::stop`]: true if its folder has the whole cluster, and that has no keys, pending writes or functions.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_saved_nothing(&self) -> bool {
+        self.core.shared.storage.as_ref().is_some_and(|it| it.is_empty.load(Ordering::SeqCst))
     }
 
     /// After leaving: the partitions of which no other node in reach had a copy, if the cluster continues.

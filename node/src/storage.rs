@@ -52,6 +52,8 @@ pub(crate) struct Storage {
     pub(crate) preloaded: Mutex<BTreeMap<PartitionId, Preloaded>>,
     /// Cancelled when this process has become a member.
     pub(crate) joined: CancellationToken,
+    /// True if the node has stopped as the only member of a cluster without data.
+    pub(crate) is_empty: AtomicBool,
     /// True during a save that a client has requested.
     pub(crate) is_saving: AtomicBool,
     /// The end of the last such save, in Unix milliseconds.
@@ -82,6 +84,7 @@ impl Storage {
             loading: Loading::default(),
             preloaded: Mutex::default(),
             joined: CancellationToken::new(),
+            is_empty: false.into(),
             is_saving: false.into(),
             saved_ms: 0.into(),
             save_rules: Mutex::default(),

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use scatterhoard_node::storage::{Disk, SystemDisk};
-use scatterhoard_node::{ClusterVersion, PersistenceMode};
+use scatterhoard_node::{ClusterVersion, Node, PersistenceMode};
 use tracing::warn;
 
 use crate::config::settings::Settings;
@@ -39,6 +39,15 @@ pub(super) fn open(settings: &Settings) -> Option<Arc<dyn Disk>> {
         return None;
     }
     Some(Arc::new(SystemDisk::new(path)))
+}
+
+/// Lets the next start create a new cluster, with the flags that it has then, such as `--standalone`.
+pub(super) fn remove_if_empty(node: &Node, settings: &Settings) {
+    if let Some(path) = path(settings).filter(|_| node.has_saved_nothing())
+        && let Err(error) = fs::remove_dir_all(&path)
+    {
+        warn!(path = %path.display(), %error, "cannot delete a folder without keys");
+    }
 }
 
 /// Deletes the keys from the time before `--join`. A later start without that flag must not serve them.

@@ -7,12 +7,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use scatterhoard_replication::RaftReplica;
 use scatterhoard_replication::copy::FileProgress;
-use scatterhoard_ring::{Database, Feature, GroupId};
+use scatterhoard_ring::{Database, Feature, GroupId, Libraries};
 use scatterhoard_store::UnixMillis;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::clock::WallClock as _;
+use crate::partition::Partition;
 use crate::partition::context::PartitionContext;
 use crate::partition::copies;
 use crate::partition::replicas::LocalReplica;
@@ -70,6 +71,17 @@ pub(crate) fn time_ceiling_ms(core: &PartitionContext) -> u64 {
 fn latest_time(core: &PartitionContext) -> UnixMillis {
     let partitions = core.replicas.all().into_iter().filter_map(|it| it.partition);
     partitions.map(|it| it.clock.latest_used(Instant::now())).fold(core.shared.wall.now(), Ord::max)
+}
+
+/// Sets [`Storage::is_empty`](crate::storage::Storage::is_empty). `led` are the partitions that this node has served, and closed since.
+pub(crate) fn record_if_empty(core: &PartitionContext, led: &[Arc<Partition>]) {
+    let Some((storage, map)) = core.shared.storage.as_ref().zip(core.shared.cluster_map.newest())
+    else {
+        return;
+    };
+    let is_empty = |&id| led.iter().any(|it| it.id == id && it.store.lock().bytes() == 0);
+    let has_no_data = map.libraries == Libraries::default() && map.partitions.keys().all(is_empty);
+    storage.is_empty.store(map.members.len() == 1 && has_no_data, Ordering::SeqCst);
 }
 
 /// Saves the final state and unlocks the folder, after all replicas and tasks have ended.

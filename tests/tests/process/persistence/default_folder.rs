@@ -34,6 +34,14 @@ fn a_single_node_keeps_its_keys_after_a_stop_and_its_saves_after_a_kill() {
 }
 
 #[test]
+fn the_flags_of_a_new_cluster_apply_after_a_stop_without_keys() {
+    let mut cluster = Cluster::new(1);
+    cluster.set_flags(0, &["--any-key-database-0", "unsharded"]);
+    assert_eq!(restart(&mut cluster, End::Stop), Value::Integer(0));
+    assert_eq!(call(&cluster, 0, "MSETNX a 1 b 2"), Value::Integer(1));
+}
+
+#[test]
 fn with_fsync_off_it_keeps_none() {
     assert_eq!(restart(&mut single_node(&["--fsync", "off"]), End::Stop), Value::Integer(0));
 }
