@@ -27,7 +27,6 @@ pub(super) fn uses_near_cache(core: &ServerContext, origin: Origin) -> bool {
 }
 
 impl ConnectionState {
-    #[expect(clippy::too_many_lines, reason = "one short arm per subcommand")]
     pub(super) async fn serve_client(
         &mut self,
         command: ClientCommand<'_>,

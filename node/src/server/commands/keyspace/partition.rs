@@ -59,10 +59,7 @@ pub(super) async fn execute(
     match request {
         KeyspaceRequest::Count => count(Store::keys_count).await,
         KeyspaceRequest::CountExpiring => count(Store::expires_count).await,
-        KeyspaceRequest::Size => {
-            read(partition, deadline, |store, now| KeyspaceReply::Size(size_of(core, store, now)))
-                .await
-        }
+        KeyspaceRequest::Size => size(core, partition, deadline).await,
         KeyspaceRequest::Page { cursor, count, filter } => {
             pages(partition, deadline, (*cursor, *count), filter).await
         }
@@ -102,6 +99,14 @@ pub(super) async fn execute(
             sample(core, partition, deadline, *share).await.map(KeyspaceReply::Sample)
         }
     }
+}
+
+async fn size(
+    core: &ServerContext,
+    partition: &Partition,
+    deadline: Instant,
+) -> Result<KeyspaceReply, KeyspaceError> {
+    read(partition, deadline, |store, now| KeyspaceReply::Size(size_of(core, store, now))).await
 }
 
 async fn invalidate_tags(
