@@ -32,6 +32,7 @@ use crate::codec::{CodecError, ValueFormat};
 use crate::level::near::{Validity, moment_after};
 use crate::level::{
     CachedCopy, CachedRef, ClusterLevel, Content, Entry, LeaseToken, MonotonicNanos, NearLevel,
+    SetCondition,
 };
 use crate::stats::Stats;
 use crate::{Clock, Error};
@@ -105,6 +106,8 @@ impl<V: 'static> ClusterTier<V> {
 /// Permission to store a loaded value.
 pub(crate) enum FillRight<K: Key> {
     Token(LeaseToken),
+    /// For a fresh value, which has no lease: valid while the cluster level has these bytes.
+    Unchanged(Bytes),
     /// Without a cluster level: valid until this process changes the key or invalidates one of its tags.
     Local {
         ticket: ReadTicket<K>,
@@ -260,6 +263,9 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
                 }
                 is_filled
             }
+            (Some(FillRight::Unchanged(old)), Some(cluster), Ok(content)) => {
+                self.replace(cluster, key, old, &entry(content, times, lifetime)).await
+            }
             (Some(fill_right), _, Err(error)) => {
                 let cache = self.name.as_str();
                 self.encoding_warning
@@ -267,12 +273,20 @@ impl<K: Key, V: Send + Sync + 'static> Levels<K, V> {
                 self.release(key, fill_right).await;
                 false
             }
-            (Some(FillRight::Token(_)), None, Ok(_)) | (None, _, _) => false,
+            (Some(_), None, Ok(_)) | (None, _, _) => false,
         };
         if !is_storable && self.cluster.is_some() {
             self.unstorable.insert(self.prefix.name(key));
         }
         FillResult { cached, is_current }
+    }
+
+    /// Returns true if the key still had the old bytes, and now has the entry.
+    async fn replace(&self, cluster: &ClusterTier<V>, key: &K, old: Bytes, entry: &Entry) -> bool {
+        let (name, condition) = (self.prefix.name(key), SetCondition::Equal(old));
+        let result = self.write_cluster(cluster.level.set(&name, entry, &condition)).await;
+        self.invalidate_near(key);
+        result.unwrap_or(false)
     }
 
     pub(crate) fn is_unstorable(&self, key: &K) -> bool {

@@ -5,9 +5,9 @@
 //! deadline, and the cluster level grants the refresh to one of the processes. So the source gets one request
 //! per period, for any number of processes, and also if some of them fail.
 //!
-//! A value from `set` or a plain load lacks that deadline, and the cluster grants no lease for a fresh value. So a check moves its
-//! soft deadline to now, by compare-and-set. Rejected: removing it, because callers would wait; and replacing it without a lease,
-//! because an invalidation during the load would be lost.
+//! A value from `set` or a plain load lacks that deadline, and the cluster grants no lease for a fresh value. So a check takes the
+//! lease of a sibling key, loads, and replaces the value by compare-and-set. Rejected: removing it, because callers would wait; and
+//! storing it again with a deadline, because it would lose its tags.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -22,14 +22,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::error::{LoadError, Reason};
 use super::key::{LookupBy, key_for};
-use super::levels::{ClusterTier, entry};
+use super::levels::{ClusterTier, FillRight};
 use super::options::{LoadOptions, Ttl};
-use super::settings::EntryTimes;
 use super::single_flight::{Loader, SingleFlight};
 use super::spans::CallSpan;
 use super::{Cache, Cached, Key, SourceEntry};
 use crate::background::{OwnedTask, RestartHandle};
-use crate::level::{CachedRef, Content, MonotonicNanos, SetCondition};
+use crate::level::{CachedRef, LookupMode, LookupOutcome, MonotonicNanos};
 use crate::{Clock, Error};
 
 /// Default idle time of a key in addition to its period, after which its refreshes stop.
@@ -40,6 +39,9 @@ const CHECKS_PER_PERIOD: u32 = 4;
 
 /// Minimum pause between two checks of one key.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
+
+/// Appended to a name, for the lease to replace a fresh value. All libraries use it.
+const SIBLING_SUFFIX: &[u8] = b"\0refresh";
 
 /// Period and idle timeout of a refreshed key.
 ///
@@ -325,7 +327,7 @@ impl<K: Key, V: Send + Sync + 'static> RefreshTask<K, V> {
         let pending_read = cache.join_for_refresh(&self.key, self.loader(), &self.options);
         match pending_read.answer().await {
             Ok(cached) if has_waited && self.lacks_period(&cached) => {
-                Some(self.adopt(&cache).await)
+                Some(self.adopt(&cache, &cached).await)
             }
             Ok(cached) => Some(self.next_pause(&cached)),
             Err(error) => {
@@ -344,48 +346,50 @@ impl<K: Key, V: Send + Sync + 'static> RefreshTask<K, V> {
         time_until_due(cached) > self.every + self.every / CHECKS_PER_PERIOD + PAUSE_MIN
     }
 
-    /// Causes a refresh of a value that lacks the period. Returns the pause until the next check.
-    async fn adopt(&self, cache: &Cache<K, V>) -> Duration {
+    /// Refreshes an entry that lacks the period. Returns the pause until the next check.
+    async fn adopt(&self, cache: &Cache<K, V>, cached: &CachedRef<V>) -> Duration {
         let levels = cache.levels();
-        let Some(cluster) = &levels.cluster else {
-            let (key, fill_right) = (self.key.clone(), levels.local_fill_right(&self.key));
-            let (single_flight, options) =
-                (Arc::clone(&cache.single_flight), Arc::clone(&self.options));
-            single_flight.refresh(key, fill_right, Vec::new(), self.loader(), options).await;
-            return self.every;
+        let pause = match &levels.cluster {
+            None => Ok(self.reload(cache, levels.local_fill_right(&self.key)).await),
+            // No condition tells a negative entry from a key that was deleted meanwhile.
+            Some(_) if cached.value.is_none() => levels.remove(&self.key).await.map(|_| PAUSE_MIN),
+            Some(cluster) => self.replace(cache, cluster).await,
         };
-        match self.make_due(cache, cluster).await {
-            Ok(true) => 2 * PAUSE_MIN,
-            Ok(false) => (self.every / CHECKS_PER_PERIOD).max(PAUSE_MIN),
-            Err(error) => {
-                tracing::warn!(cache = cache.name(), %error, "refresh failed");
-                self.every
-            }
-        }
+        pause.unwrap_or_else(|error| {
+            tracing::warn!(cache = cache.name(), %error, "refresh failed");
+            self.every
+        })
     }
 
-    /// Stores the entry again, with a deadline that is about to pass. Returns false if it has changed meanwhile.
-    async fn make_due(&self, cache: &Cache<K, V>, cluster: &ClusterTier<V>) -> Result<bool, Error> {
-        let levels = cache.levels();
-        let (content, times, condition) = match levels.peek_stored(cluster, &self.key).await? {
-            // Another process has refreshed it.
-            Some(stored) if stored.fresh_for.is_some_and(|time| time <= self.every) => {
-                return Ok(false);
+    async fn reload(&self, cache: &Cache<K, V>, fill_right: FillRight<K>) -> Duration {
+        let (single_flight, options) =
+            (Arc::clone(&cache.single_flight), Arc::clone(&self.options));
+        single_flight
+            .refresh(self.key.clone(), fill_right, Vec::new(), self.loader(), options)
+            .await;
+        self.every
+    }
+
+    /// Replaces a fresh value, unless another process does so. Returns the pause until the next check.
+    async fn replace(
+        &self,
+        cache: &Cache<K, V>,
+        cluster: &ClusterTier<V>,
+    ) -> Result<Duration, Error> {
+        let (levels, soon) = (cache.levels(), (self.every / CHECKS_PER_PERIOD).max(PAUSE_MIN));
+        let sibling = [&levels.prefix.name(&self.key)[..], SIBLING_SUFFIX].concat();
+        let mode = LookupMode::Lease { lasts: levels.settings.lease(), stale: false };
+        let lookup = levels.write_cluster(cluster.level.lookup(&sibling, mode)).await?;
+        let LookupOutcome::Load(lease) = lookup.found else { return Ok(soon) };
+        let pause = match levels.peek_stored(cluster, &self.key).await {
+            Ok(Some(stored)) if stored.fresh_for.is_none_or(|time| time > self.every) => {
+                Ok(self.reload(cache, FillRight::Unchanged(stored.bytes)).await)
             }
-            Some(stored) => (
-                Content::Value(stored.bytes.clone()),
-                EntryTimes { soft: Some(PAUSE_MIN), hard: None }.at_most(stored.lives_for),
-                SetCondition::Equal(stored.bytes),
-            ),
-            None => (
-                Content::Negative,
-                EntryTimes { soft: None, hard: Some(PAUSE_MIN) },
-                SetCondition::Absent,
-            ),
+            // It was refreshed or removed meanwhile.
+            other => other.map(|_| soon),
         };
-        let (name, entry) =
-            (levels.prefix.name(&self.key), entry(content, times, &self.options.lifetime));
-        levels.write_cluster(cluster.level.set(&name, &entry, &condition)).await
+        levels.write_cluster(cluster.level.release(&sibling, lease.token)).await?;
+        pause
     }
 
     /// Time until the value is due; if it is overdue, another process is loading it.

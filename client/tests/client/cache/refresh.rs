@@ -169,3 +169,53 @@ async fn refreshes_replace_a_not_found_of_a_plain_load() {
         assert_eq!(cache.cache().get(&1).await.unwrap().as_deref(), Some(&version));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_value_from_set_keeps_its_tags_during_its_refresh() {
+    let world = World::new();
+    let process = world.process_near();
+    let cache = process.cache.cache();
+    cache.set_with(&1, 7, PutOptions::new().tags(["t"])).await.unwrap();
+    let slow = || async {
+        sleep(SECOND).await;
+        Ok::<_, String>(Some(8))
+    };
+    cache.get_or_load_refreshed(&1, Refresh::every(SECOND).idle(60 * SECOND), slow).await.unwrap();
+    sleep(1500 * MS).await;
+    assert_eq!(cache.get(&1).await.unwrap().as_deref(), Some(&7));
+    cache.invalidate_tag("t").await.unwrap();
+    // The running refresh is not stored either.
+    for _ in 0..2 {
+        assert_eq!(cache.get(&1).await.unwrap(), None);
+        sleep(700 * MS).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_process_refreshes_a_value_from_set() {
+    let world = World::new();
+    let processes = [world.process_near(), world.process_near(), world.process()];
+    processes[0].cache.cache().set(&1, 0).await.unwrap();
+    let (version, refresh) = (world.source.write(1, Row::Stored), Refresh::every(SECOND));
+    join_all(processes.iter().map(|it| read(&it.cache, refresh))).await;
+    sleep(1500 * MS).await;
+    assert_eq!(read(&processes[2].cache, refresh).await, Some(version));
+    assert_eq!(world.loads_count(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removal_during_a_check_does_not_hide_an_existing_row() {
+    for offset in 0..40 {
+        let world = World::new();
+        let (refreshing, other) = (world.process(), world.process());
+        other.cache.cache().set(&1, world.source.write(1, Row::Stored)).await.unwrap();
+        read(&refreshing.cache, Refresh::every(SECOND)).await;
+        sleep(SECOND + (offset * MS).saturating_sub(10 * MS)).await;
+        other.cache.cache().remove(&1).await.unwrap();
+        let reads = (0..20).map(async |delay| {
+            sleep(delay * MS).await;
+            other.cache.load(&1).await.unwrap()
+        });
+        assert!(join_all(reads).await.iter().all(Option::is_some));
+    }
+}
