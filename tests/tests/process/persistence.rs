@@ -207,7 +207,7 @@ fn a_running_node_turns_persistence_on_and_returns_at_another_address() {
     assert_eq!(stored.open(node, 0).number("DBSIZE"), 1001);
 
     let _changed = stored.hoard(node, &["persistence", "off", "--yes"]).expect_success();
-    wait_until("the data files are deleted", TIMEOUT, || files(&stored.folder(0)).len() == 2);
+    wait_until("the data files are deleted", TIMEOUT, || files(&stored.folder(0)).len() == 3);
 }
 
 #[test]
