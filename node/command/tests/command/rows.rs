@@ -37,7 +37,7 @@ fn combined(selected: &str, operations: &[&str]) -> String {
 fn a_key_names_the_row_and_the_bucket_of_the_library() {
     let key = [
         ("a", "é".into()),
-        ("b", vec![0, 255].into()),
+        ("b", vec![0_u8, 255].into()),
         ("c", Value::Timestamp(-1)),
         ("d", i64::MAX.into()),
     ];
