@@ -52,6 +52,9 @@ class Node:
         self.log = folder / f"{self.name}.log"
         self.command = [os.environ.get("HOARD_BIN", ROOT / "target/debug/hoard"), "node", "--name", self.name]
         self.command += ["--listen", f"127.0.0.1:{self.cluster_port}", "--state-dir", folder / self.name, *flags]
+        if "--join" not in flags:
+            # Otherwise it would keep its keys across a restart.
+            self.command += ["--fsync", "off"]
         self.start()
 
     def start(self):

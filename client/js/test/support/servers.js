@@ -78,6 +78,8 @@ export class Node extends Server {
   constructor(offset, ...flags) {
     const name = `n${offset}`;
     const own = ["--name", name, "--listen", `127.0.0.1:${PORT + offset}`, "--state-dir", `${FOLDER}/${name}`];
+    // Otherwise a single node would keep its keys for the next one of its name.
+    if (!flags.includes("--join")) own.push("--fsync", "off");
     super(process.env.HOARD_BIN ?? `${ROOT}/target/debug/hoard`, ["node", ...own, ...flags], { env: {} });
     this.port = PORT + offset + 1000;
     this.url = `redis://127.0.0.1:${this.port}`;
