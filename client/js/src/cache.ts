@@ -122,10 +122,10 @@ export class Cache<Value = unknown> {
     this.#checkLoad(loader, options);
     const { ttlMs, tags, signal } = options;
     const lifetime = new Lifetime(settings, { ttlMs, tags }, everyMs);
-    const dueInMs = (this.#periods ??= new Periods()).check(name, everyMs);
-    const near = dueInMs === undefined ? this.#getNearAndVerify(name, loader) : MISS;
+    const isDue = (this.#periods ??= new Periods()).check(name, everyMs);
+    const near = isDue ? MISS : this.#getNearAndVerify(name, loader);
     if (near !== MISS) return near;
-    return this.#loadOne(name, { loader: loaderOf(name, loader), origin: loader, lifetime, signal, dueInMs });
+    return this.#loadOne(name, { loader: loaderOf(name, loader), origin: loader, lifetime, signal, isDue });
   }
 
   /** Like `stopRefreshing` of a cached function, for the key of one of its calls. */
@@ -256,6 +256,8 @@ export class Cache<Value = unknown> {
     await keepAlive(this.#calls.waitForEarlier(deadline));
     // These include the loads that the calls have left behind.
     await keepAlive(this.#context.running.waitForEarlier(deadline));
+    // Their loaders may have called refreshed functions.
+    this.#refreshes?.stopPrefix("");
     this.#context.verifier?.stop();
     await keepAlive(invalidations.flush());
     near?.clear();
@@ -277,6 +279,7 @@ export class Cache<Value = unknown> {
       nameOf: (key) => this.#nameOf(key),
       getNear: (name) => this.#getNear(name),
       isRefreshed: (name) => this.#refreshes?.has(name) ?? false,
+      startsRefreshes: (name) => this.#refreshes?.hasRoomFor(name) ?? true,
       read: (name, near, request, refresh) => {
         if (near !== MISS) this.#verifyNear([name], request);
         const read = near === MISS ? this.#loadOne(name, request) : Promise.resolve(near);

@@ -27,6 +27,8 @@ export const MISS = Symbol("miss");
 
 /** A load lease, with the old value or the marker that the key has. */
 export interface Grant {
+  /** The key that has the lease, if `current` is a fresh value: see `acquireDue`. */
+  sibling?: string;
   token: string;
   current?: Buffer;
 }

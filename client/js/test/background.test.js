@@ -108,12 +108,52 @@ test("the loader of getOrLoadRefreshed runs only during its call, and reloads a 
   }
 });
 
-test("a value from set lasts one period after its first read, also if each process reads only once", async () => {
+test("a value from set lasts one period after its first read", async () => {
   const cache = open(node.url);
   await cache.set(1, "written", { ttlMs: Infinity });
-  const read = () => cache.twin().getOrLoadRefreshed(1, OFTEN, () => "loaded");
+  const read = () => cache.getOrLoadRefreshed(1, OFTEN, () => "loaded");
   assert.equal(await read(), "written");
   await until(async () => (await read()) === "loaded");
+});
+
+test("a refresh does not undo an invalidation with outdated arguments", async () => {
+  for (const [id, way] of ["here", "elsewhere", "tag"].entries()) {
+    const cache = open(node.url);
+    const caches = [cache, cache.twin()];
+    const options = { refresh: OFTEN, key: (it) => it.id, tags: ["roles"], ttlMs: 1e9 };
+    const seen = [];
+    const [here, other] = caches.map((it) => it.cached("role", ({ role }) => (seen.push(role), role), options));
+    await here({ id, role: "admin" });
+    await until(() => seen.length > 2);
+    const [caller, guest] = [way === "here" ? here : other, { id, role: "guest" }];
+    await (way === "tag" ? caches[1].invalidateTag("roles") : caller.invalidate(guest));
+    assert.equal(await caller(guest), "guest");
+    const count = seen.length;
+    await until(async () => (assert.equal(await caller(guest), "guest"), seen.length > count + 10));
+    await caches[1].close();
+    await sleep(50);
+    assert.equal(await here(guest), "guest");
+    await cache.close();
+  }
+});
+
+test("a running refresh does not undo close", async () => {
+  const cache = open("memory://");
+  const mayEnd = Promise.withResolvers();
+  let runsCount = 0;
+  const inner = cache.cached("inner", () => 1, { refresh: OFTEN });
+  const outer = cache.cached("outer", () => (++runsCount > 1 ? mayEnd.promise.then(() => inner()) : 0), {
+    refresh: OFTEN,
+  });
+  await outer();
+  await until(() => runsCount > 1);
+  const closed = cache.close();
+  mayEnd.resolve();
+  await closed;
+  await sleep(20);
+  const { loads } = cache.stats();
+  await sleep(50);
+  assert.equal(cache.stats().loads, loads);
 });
 
 test("refreshes are limited, and continue after a loader has hung", async () => {

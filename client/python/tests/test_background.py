@@ -322,7 +322,87 @@ def test_a_read_after_the_period_reloads_also_the_value_of_a_set(connect, writte
     near_hit(cache, lambda: cache.get(1))
     assert cache.get_or_load_refreshed(1, OFTEN, never) == written
     time.sleep(0.02)
+    # The read that removes "not found" still returns it.
+    assert written or cache.get_or_load_refreshed(1, OFTEN, never) is None
     assert cache.get_or_load_refreshed(1, OFTEN, lambda: "new") == "new"
+
+
+def test_a_value_from_set_keeps_its_tags_during_its_refresh(connect, refreshed, name):
+    other, is_loading, may_end = connect(), threading.Event(), threading.Event()
+    other.set("f:", "set", ttl=None, tags=[name])
+    select = refreshed(lambda: is_loading.set() or may_end.wait(PATIENCE))
+    assert select() == "set" and is_loading.wait(PATIENCE)
+    select.stop_refreshing()
+    other.invalidate_tag(name)
+    assert other.get("f:") is None
+    may_end.set()
+    time.sleep(0.1)
+    assert other.get("f:") is None
+
+
+def test_a_refresh_stores_nothing_if_an_object_in_its_context_has_changed_the_key(connect, refreshed, caplog):
+    tenant.set(state := {"id": "acme"})
+    rows = refreshed(lambda: tenant.get()["id"], key=lambda: tenant.get()["id"])
+    assert rows() == "acme"
+    state["id"] = "globex"
+    until(lambda: "its refreshes end" in caplog.text)
+    assert connect().get('f:"acme"') == "acme"
+
+
+def test_a_key_from_a_thread_local_is_not_cached(node, name, caplog):
+    local = threading.local()
+
+    async def select():
+        # Like other tasks of the loop.
+        own, local.id = local.id, "globex"
+        row = await asyncio.sleep(0, local.id)
+        local.id = own
+        return row
+
+    async def read():
+        async with AsyncCache(node.url(), name, **PATIENT) as cache:
+            await cache.cached(refresh=OFTEN, key=lambda: local.id, name="f")(select)()
+
+    local.id = "acme"
+    asyncio.run(read())
+    with Cache(node.url(), name, **PATIENT) as cache:
+        assert cache.cached(refresh=OFTEN, key=lambda: local.id, name="g")(lambda: local.id)() == "acme"
+        assert cache.get_many(['f:"acme"', 'g:"acme"']) == {} and "thread-local" in caplog.text
+
+
+@pytest.mark.parametrize("way", ["here", "elsewhere", "tag"])
+def test_a_refresh_does_not_undo_an_invalidation_with_outdated_arguments(node, refreshed, name, way):
+    seen, options = [], {"key": lambda user: user.id, "tags": [name]}
+
+    def role(user):
+        return seen.append(user.role) or user.role
+
+    with Cache(node.url(), name, **PATIENT) as other:
+        here, guest = refreshed(role, **options), SimpleNamespace(id=1, role="guest")
+        caller = here if way == "here" else other.cached(name="f", soft_ttl=OFTEN.every, **options)(role)
+        assert here(SimpleNamespace(id=1, role="admin")) == "admin" and until(lambda: len(seen) > 2)
+        other.invalidate_tag(name) if way == "tag" else other.delete("f:1")
+        until(lambda: caller(guest) == "guest")
+        time.sleep(0.2)
+        assert other.get("f:1") == "guest"
+    count = len(seen)
+    until(lambda: here(guest) == "guest" and len(seen) > count + 3)
+
+
+def test_a_running_refresh_does_not_undo_close(name):
+    cache, may_end, runs, loads = Cache("memory://", name), threading.Event(), [], []
+    inner = cache.cached(refresh=OFTEN, name="inner")(lambda: loads.append(1) or 1)
+
+    @cache.cached(refresh=OFTEN)
+    def outer():
+        return runs.append(1) or len(runs) == 1 or (may_end.wait(PATIENCE) and inner())
+
+    assert outer() and until(lambda: len(runs) > 1)
+    cache.close()
+    may_end.set()
+    until(lambda: loads)
+    time.sleep(0.2)
+    assert loads == [1]
 
 
 def test_a_closure_runs_only_for_its_caller(name):

@@ -132,6 +132,12 @@ def test_each_order_of_dicts_has_its_own_result_and_one_key(cache, codec, soft_t
     assert select.invalidate([AB, BA]) and not select.invalidate([BA, AB])
 
 
+def test_an_entry_without_an_order_is_a_miss_for_the_sorted_one(cache):
+    """As those of 0.1.5, which may be for any order."""
+    cache.set('f:dict("a"=1,"b"=2)', "b")
+    assert cache.cached(name="f")(lambda it: next(iter(it)))(AB) == "a"
+
+
 def test_none_is_not_the_result_for_another_order_and_has_its_time_to_live(cache, client, name):
     first = cache.cached(name="f", ttl=9000)(lambda **columns: None if next(iter(columns)) == wanted else "row")
     for wanted, one, other in [("a", AB, BA), ("b", BA, AB)]:  # noqa: B007

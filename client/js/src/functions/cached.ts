@@ -3,6 +3,7 @@ import { MISS } from "../levels.js";
 import { Lifetime, type SetOptions } from "../lifetime.js";
 import { type Refresh, parseRefresh } from "../loading/refreshes.js";
 import { type LoadRequest, loaderOf } from "../loading/source.js";
+import { Witness } from "../loading/witness.js";
 import type { Log } from "../log.js";
 import { type Settings, checkBoolean, checkOptions } from "../settings.js";
 import { copyOf } from "../values/template.js";
@@ -47,6 +48,8 @@ export interface Backend {
   /** Returns a value from the near cache, or `MISS`. */
   getNear(name: string): unknown;
   isRefreshed(name: string): boolean;
+  /** Returns true if a call would start the refreshes of this name. */
+  startsRefreshes(name: string): boolean;
   /** Completes a call after `getNear`. With a refresh, it registers the name. */
   read(name: string, near: unknown, request: LoadRequest, refresh?: Required<Refresh>): Promise<unknown>;
   stopRefreshing(key: string): void;
@@ -163,7 +166,8 @@ class Calls {
     // Before the lookup, so that a hit and a miss reject the same calls.
     const lifetime = new Lifetime(backend.settings, { ttlMs, softTtlMs, tags: ownTags }, refresh?.everyMs);
     const name = backend.nameOf(call.key);
-    const near = backend.getNear(name);
+    const witness = refresh && this.options.key && backend.startsRefreshes(name) ? new Witness() : undefined;
+    const near = witness ? MISS : backend.getNear(name);
     if (near !== MISS && backend.settings.verify === 0 && (!refresh || backend.isRefreshed(name))) return near;
     const tag = this.keys.tagOf(call);
     if (tag) lifetime.addTag(tag);
@@ -174,6 +178,7 @@ class Calls {
       lifetime,
       signal: this.claim.signal,
       reloadsInBackground: refresh !== undefined,
+      witness,
     };
     return backend.read(name, near, request, refresh);
   }

@@ -180,10 +180,10 @@ export class Call {
 
   private acquire({ isUntraced }: { isUntraced: boolean }): Promise<NameMap<Lookup>> {
     const { levels } = this.context;
-    const { dueInMs, lifetime } = this.request;
+    const { isDue, lifetime } = this.request;
     const names = [...this.owned.keys()];
-    if (dueInMs === undefined) return levels.acquire(names, { isUntraced });
-    return acquireDue(levels, names[0]!, { lifetime, dueInMs, isUntraced });
+    if (!isDue) return levels.acquire(names, { isUntraced });
+    return acquireDue(levels, names[0]!, lifetime.periodMs!, { isUntraced });
   }
 
   /** Ends the flights of the hits. Leaves the lookups that need more work. */
@@ -192,6 +192,7 @@ export class Call {
       if (lookup.kind !== "hit") continue;
       const outcome = { kind: lookup.kind, template: lookup.template, readAt, isStale: lookup.isStale };
       if (this.accept(name, outcome)) {
+        if (lookup.stored) this.request.witness?.record(lookup.stored);
         this.endFlight(name, outcome);
         if (!lookup.grant) lookups.delete(name);
       } else {
@@ -223,7 +224,7 @@ export class Call {
     const unawaited = busy.filter(
       (name) => !this.isPatient(name) || this.waiter.diverted.has(name) || levels.unstorable.reasonOf(name),
     );
-    const leasesOf = (grants: NameMap<Grant>) => new Leases(levels, this.request.lifetime, grants, leaseEndsAt);
+    const leasesOf = (grants: NameMap<Grant>) => new Leases(levels, this.request, grants, leaseEndsAt);
     // The cluster grants no lease while it has a value.
     const deletions = await levels.attempt(unreadable.map((name) => ["DEL", name]));
     const degraded = unleased.concat(unreadable.filter((_, index) => deletions[index] instanceof CacheError));

@@ -14,6 +14,7 @@ import type { Lifetime, Stored } from "../lifetime.js";
 import { type NameMap, NameSet } from "../name-map.js";
 import { now, startTimer } from "../runtime.js";
 import { createMarker, hasStamp, isMarker } from "../values/format.js";
+import type { Witness } from "./witness.js";
 
 /** The time to store a marker; at most a third of the lease. */
 const MARGIN_MS_MAX = 2000;
@@ -30,17 +31,19 @@ interface Lease extends Grant {
 
 export class Leases {
   private readonly leases: Lease[];
+  private readonly lifetime: Lifetime;
   private timer?: NodeJS.Timeout;
   private marking?: Promise<void>;
 
   constructor(
     private readonly levels: Levels,
-    private readonly lifetime: Lifetime,
+    private readonly request: { lifetime: Lifetime; witness?: Witness },
     grants: NameMap<Grant>,
     private readonly endsAt: number,
   ) {
-    this.leases = Array.from(grants, ([name, { token, current }]) => {
-      return { name, token, current, witness: current && hasStamp(current, lifetime.tags) ? current : undefined };
+    const { tags } = (this.lifetime = request.lifetime);
+    this.leases = Array.from(grants, ([name, { token, current, sibling }]) => {
+      return { name, token, current, sibling, witness: current && hasStamp(current, tags) ? current : undefined };
     });
     if (this.haveOldValues) return;
     const marginMs = Math.min(levels.settings.leaseMs / 3, MARGIN_MS_MAX);
@@ -85,17 +88,19 @@ export class Leases {
     // The cluster would accept a fill that a pending invalidation should have voided.
     const isStorable = stored !== undefined && !levels.invalidations.hides(lease.name);
     const entry = isStorable ? this.lifetime.entryOf(stored) : undefined;
-    const [reply] = entry ? await levels.attempt([["HOARD.FILL", lease.name, lease.token, ...entry]]) : [];
+    const [reply] = entry ? await levels.attempt([fillCommand(lease, entry)]) : [];
     if (reply instanceof Refused || (isStorable && !entry)) levels.unstorable.add(lease.name, "rejected");
     else if (entry) levels.unstorable.forget(lease.name);
-    if (reply === 1 || (entry && reply === 0 && (await this.fillLate(lease, entry)))) return 1;
+    const isFilled = reply === 1 || reply === "OK" || (entry && reply === 0 && (await this.fillLate(lease, entry)));
+    if (isFilled && Buffer.isBuffer(entry?.[0])) this.request.witness?.record(entry[0]);
+    if (isFilled && !lease.sibling) return 1;
     const commands = releaseCommands(lease);
     // The old value is known to be outdated, and nothing will replace it.
     if (isReload(lease) && (!entry || reply instanceof Refused)) commands.push(["DEL", lease.name]);
     const released = levels.attempt(commands);
     // The process may exit after this call. But during an outage, the caller has waited long enough.
     if (!(reply instanceof Unavailable)) await released;
-    return reply;
+    return isFilled ? 1 : reply;
   }
 
   private async fillLate(lease: Lease, entry: Command): Promise<boolean> {
@@ -158,8 +163,12 @@ function isReload({ current }: Lease): boolean {
   return current !== undefined && !isMarker(current);
 }
 
-function releaseCommands({ name, token, current, witness }: Lease): Command[] {
-  const commands: Command[] = [["HOARD.RELEASE", name, token]];
+function fillCommand({ name, token, current, sibling }: Lease, entry: Command): Command {
+  return sibling ? ["HOARD.SET", name, ...entry, "IFEQ", current!] : ["HOARD.FILL", name, token, ...entry];
+}
+
+function releaseCommands({ name, token, current, sibling, witness }: Lease): Command[] {
+  const commands: Command[] = [["HOARD.RELEASE", sibling ?? name, token]];
   // Removes a marker that this load has created. A conditional delete would need another permission.
   if (witness && witness !== current) commands.push(["HOARD.SET", name, witness, "PX", 1, "IFEQ", witness]);
   return commands;

@@ -71,6 +71,10 @@ export class Refreshes {
     );
   }
 
+  hasRoomFor(name: string): boolean {
+    return !this.registrations.has(name) && this.registrations.size < KEYS_COUNT_MAX;
+  }
+
   has(name: string): boolean {
     return this.registrations.has(name);
   }
@@ -112,15 +116,19 @@ export class Refreshes {
   }
 
   /** Returns the pause until the next check. Loads nothing that could not be stored. */
-  private async refreshIfDue({ name, request, everyMs, inCallerContext }: Registration): Promise<number> {
+  private async refreshIfDue(registration: Registration): Promise<number> {
+    const { name, request, everyMs, inCallerContext } = registration;
     const { levels, source } = this.context;
     if (levels.unstorable.reasonOf(name)) return everyMs;
     const leaseEndsAt = now() + levels.settings.leaseMs;
-    const lookup = (await acquireDue(levels, name, { lifetime: request.lifetime, dueInMs: 0, isUntraced: true })).get(
-      name,
-    )!;
-    if (lookup.grant) {
-      const leases = new Leases(levels, request.lifetime, new NameMap([[name, lookup.grant]]), leaseEndsAt);
+    const lookup = (await acquireDue(levels, name, everyMs, { isUntraced: true })).get(name)!;
+    const leases = lookup.grant && new Leases(levels, request, new NameMap([[name, lookup.grant]]), leaseEndsAt);
+    if (request.witness?.refutes(lookup)) {
+      if (this.isCurrent(registration)) this.stop(name);
+      await leases?.release();
+      return everyMs;
+    }
+    if (leases) {
       const reload = () => source.reload(request, leases);
       const traced = () => levels.telemetry?.refresh([name], reload) ?? reload();
       // The trace of the first caller would never end.

@@ -12,6 +12,7 @@ import type { Waiter } from "./deadlock.js";
 import type { Leases } from "./leases.js";
 import { type Origin, outerLoads, runAsLoad, sharesDatabase } from "./nesting.js";
 import { Semaphore } from "./semaphore.js";
+import type { Witness } from "./witness.js";
 
 /** Loads of a key inside its own loader. An asynchronous recursion would not overflow the stack. */
 const RECURSIONS_MAX = 32;
@@ -29,7 +30,9 @@ export interface LoadRequest {
   /** The loader may outlive its call, even without the setting `backgroundReload`. */
   reloadsInBackground?: boolean;
   /** For a single name with a period: see `acquireDue`. */
-  dueInMs?: number;
+  isDue?: boolean;
+  /** Only the first call of a refreshed key has it, and its refreshes. */
+  witness?: Witness;
 }
 
 export function loaderOf(name: string, loader: (context: { signal: AbortSignal }) => unknown): LoadRequest["loader"] {

@@ -17,8 +17,9 @@ from ._interruption import raise_interruption
 from ._keys import Key, encode_key
 from ._loading import KEY_BYTES_MAX, Core
 from ._loading.background import Caller, KeyedCall
+from ._loading.deadlock import outer_loads
 from ._loading.process import Encoded, Process
-from ._loading.refresh import FRESHNESS_EXTRA_SECONDS, Refresh, Registration
+from ._loading.refresh import FRESHNESS_EXTRA_SECONDS, Refresh, Registration, Witness
 from ._methods import Invalidation, Method
 from ._near import NearCache
 from ._runtime import Loader, LoaderCall, Runtime, process_identity
@@ -140,10 +141,11 @@ class BaseCache(Generic[V]):
                 core.refresher.registered.pop(name, None)
 
     def _get_near_within(self, core: Core, name: bytes, refresh: Refresh) -> Any:
-        """Like `Core.get_near`, but skips a value that would outlast the period."""
+        """Like `Core.get_near`, but skips a value from `set` whose period has ended."""
         if not isinstance(refresh, Refresh):
             raise TypeError(f"refresh must be a Refresh, as in Refresh(every=30), not {type(refresh).__qualname__}")
-        if core.near.is_fresh_after(name, monotonic() + refresh.every + FRESHNESS_EXTRA_SECONDS):
+        period_end = monotonic() + refresh.every + FRESHNESS_EXTRA_SECONDS
+        if core.near.is_fresh_after(name, period_end) and core.first_reads.is_due(name, refresh.every):
             return ...
         return core.get_near(name, self._codec)
 
@@ -254,7 +256,7 @@ class Decoration:
 
     def loader(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Loader:
         if self.refresh:
-            loader = load_one(KeptCall(self._function, self.keys, args, kwargs))
+            loader = load_one(KeptCall(self._function, self.keys, args, kwargs, self._warn_of_changed_key))
             codec = self.codec if self._choice == "pickle" else None
             return functools.partial(_load_pickled, loader, codec) if codec else loader
         if self._copies_arguments:
@@ -262,6 +264,13 @@ class Decoration:
             args, kwargs = copy.deepcopy((args, kwargs))
         kind = KeyedCall if self._cache._verify and not self.keys.has_key_function else functools.partial
         return load_one(kind(self._function, *args, **kwargs))
+
+    def _warn_of_changed_key(self) -> None:
+        self._cache._state().process.warn_once(
+            (self._subject, "refresh"),
+            f"{self._subject} is not stored, and its refreshes end: its key depends on a thread-local, or on an object "
+            "that has changed since the call; pass that value as an argument, or put it in its own ContextVar",
+        )
 
     def lifetime(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Lifetime:
         if self._tags is None:
@@ -278,8 +287,16 @@ class Decoration:
         if (registration := core.refresher.registered.get(name)) and registration.order == codec.order:
             registration.read_at = monotonic()
         elif self.refresh and len(name) <= KEY_BYTES_MAX and core.refresher.has_room():
+            if any(it.table.is_closed for it in outer_loads.get()):
+                # A loader that has outlived `close` must not undo it.
+                return
+            witness = None
+            if self.keys.has_key_function:
+                witness = Witness(monotonic() + self._cache._settings.lease)
+                # So that this call passes the core, which completes the witness.
+                core.near.remove([name])
             caller = Caller(core.runtime)
             caller.leave_trace()
             loader, lifetime = caller.adapt(self.loader(args, kwargs)), self.lifetime(args, kwargs)
-            check = functools.partial(core.refresh_if_due, name, loader, codec, lifetime)
-            core.refresher.add(Registration(name, self.refresh, check, caller.context, codec.order))
+            check = functools.partial(core.refresh_if_due, name, loader, codec, lifetime, witness)
+            core.refresher.add(Registration(name, self.refresh, check, caller.context, codec.order, witness))

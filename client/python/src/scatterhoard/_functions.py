@@ -3,8 +3,9 @@
 A key is the name of the function, and then its arguments in the order of the parameters, with defaults. The text of an
 argument is the same in all processes, and differs between types: 1, "1" and True are three keys.
 
-The items of dicts are sorted, so that `invalidate` takes any order. A function can tell orders apart, though. So unless
-the dicts of a call were sorted already, its entry records their *order*, and is a miss for any other.
+The items of dicts are sorted, so that `invalidate` takes any order. A function can tell orders apart, though. So if a
+dict of a call has several items, its entry records their *order*, and is a miss for any other. That includes the sorted
+order, because entries of 0.1.5 record none.
 """
 
 import dataclasses
@@ -40,8 +41,10 @@ S = TypeVar("S")
 R_co = TypeVar("R_co", covariant=True)
 I_co = TypeVar("I_co", covariant=True)
 
-# For each dict of a call, the permutation that sorts it, or None if it is sorted.
+# For each dict of a call, the permutation that sorts it, or None if it has only one order.
 Order: TypeAlias = list[tuple[int, ...] | None]
+# For the identity of any length, which costs a near hit less.
+SORTED = (0,)
 
 # These have no data of the program: the parameters of a generic class, and the state of pydantic and SQLAlchemy.
 BOOKKEEPING = "__orig_class__", "__pydantic_", "_sa_instance_state"
@@ -277,7 +280,7 @@ def _describe_dict(value: dict[Any, Any], order: Order | None) -> str:
         parts.append(f"{describe(name)}={describe(part, order)}")
     in_order = sorted(parts)
     if order is not None:
-        order.append(None if in_order == parts else _ranks(parts, in_order))
+        order.append(None if len(parts) < 2 else SORTED if in_order == parts else _ranks(parts, in_order))
     return f"dict({','.join(in_order)})"
 
 

@@ -6,6 +6,7 @@ import inspect
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeAlias, TypeVar, Unpack, cast, overload
 
+from ._arguments import KeyChanged
 from ._base import BaseCache, Batch, Decoration, FunctionTags, K, V, decorate_now_or_later, load_one
 from ._codec import Codec, CodecName, CustomCodec, ordered
 from ._functions import CachedFunction, Order
@@ -191,7 +192,10 @@ class AsyncCache(BaseCache[V]):
                 if value is ...:
                     load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
                     work = self._core().get_or_load([name], load, codec, lifetime, is_apart=is_refreshed)
-                    return (await self._run(work))[name]
+                    try:
+                        return (await self._run(work))[name]
+                    except KeyChanged:
+                        return await function(*args, **kwargs)
                 if self._verify and chance() < self._verify:
                     self._core().verify_near([name], decoration.loader(args, kwargs), codec)
                 return value

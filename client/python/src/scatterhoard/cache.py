@@ -6,6 +6,7 @@ import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, ParamSpec, Self, TypeVar, Unpack, cast, overload
 
+from ._arguments import KeyChanged
 from ._base import BaseCache, Batch, Decoration, FunctionTags, K, V, decorate_now_or_later, load_one
 from ._codec import CodecName, CustomCodec, ordered
 from ._functions import CachedFunction, Order
@@ -129,7 +130,7 @@ class Cache(BaseCache[V]):
     ) -> R:
         """Like `get_or_load`, but the first read after each period reloads the key, in one process of the cluster.
         Without `ttl`, the time to live is at least two periods. For a value from `set`, the period begins at its first
-        read by this method, and it then has these tags.
+        read by this method in this process.
 
         For reloads that no caller waits for, use `cached(refresh=...)`.
         """
@@ -284,7 +285,11 @@ class Cache(BaseCache[V]):
                 value = self._last_core.get_near(name, codec)
                 if value is ...:
                     load, lifetime = decoration.loader(args, kwargs), decoration.lifetime(args, kwargs)
-                    return run(self._core().get_or_load([name], load, codec, lifetime, is_apart=is_refreshed))[name]
+                    work = self._core().get_or_load([name], load, codec, lifetime, is_apart=is_refreshed)
+                    try:
+                        return run(work)[name]
+                    except KeyChanged:
+                        return function(*args, **kwargs)
                 if self._verify and chance() < self._verify:
                     self._core().verify_near([name], decoration.loader(args, kwargs), codec)
                 return value

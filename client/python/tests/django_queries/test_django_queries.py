@@ -518,6 +518,17 @@ def test_get_or_set_does_not_store_the_result_of_a_loader_that_writes(alias):
     assert cache.get_or_set("new", lambda: Tag.objects.using(alias).create(name="b").name) == cache.get("new") == "b"
 
 
+def test_get_or_set_stores_no_row_of_a_savepoint_that_was_rolled_back(alias):
+    def load():
+        with transaction.atomic(alias), transaction.atomic(alias):
+            row = Tag.objects.using(alias).create(name="never committed")
+            transaction.set_rollback(True, alias)
+        return row.name
+
+    assert caches["default"].get_or_set("new", load) == "never committed"
+    assert caches["default"].get("new") is None
+
+
 def test_get_or_set_distrusts_a_transaction_that_began_before_the_backend_existed():
     def edit():
         with transaction.atomic():

@@ -56,6 +56,8 @@ class Leases:
     """See `_loading.late`."""
     markers: dict[bytes, bytes] = field(default_factory=dict)
     """The witnesses that this call has created."""
+    sent: dict[bytes, bytes] = field(default_factory=dict)
+    """The bytes of the fills."""
     refused: Sequence[bytes] = ()
     """The names whose values the cluster has refused."""
 
@@ -149,6 +151,7 @@ class Cluster:
         """Stores loaded values, and ends all the leases. Returns the names of the values that were accepted."""
         tokens, witnesses = leases.tokens, leases.witnesses
         entries = {name: leases.lifetime.arguments(values[name]) for name in tokens if name in values}
+        leases.sent = {name: it[0] for name, it in entries.items()}
         commands = [(b"HOARD.FILL", name, tokens[name], *it) for name, it in entries.items()]
         replies = await self.traced(b"HOARD.FILL", list(entries), self.attempt(commands))
         leases.refused = [name for name, reply in zip(entries, replies, strict=True) if isinstance(reply, Refused)]
@@ -166,21 +169,11 @@ class Cluster:
         await self.release({name: token for name, token in tokens.items() if name not in entries}, leases.markers)
         return filled
 
-    async def limit_freshness(self, name: bytes, reply: Reply, seconds: float, tags: Sequence[bytes]) -> bool:
-        """Gives the value in a reply to `HOARD.GET` this soft deadline and these tags. Returns false if it has
-        changed, or after an error."""
-        command: Command
-        if reply[0] == b"negative":
-            # It has no soft deadline, and no condition tells it from a key that was deleted meanwhile.
-            command = b"DEL", name
-        else:
-            _, stored, _, lives_ms = reply
-            command = b"HOARD.SET", name, stored, b"IFEQ", stored, b"SOFT", milliseconds(seconds)
-            command += (b"PX", b"%d" % lives_ms) if lives_ms > 0 else ()
-            command += (b"TAGS", b"%d" % len(tags), *tags) if tags else ()
-        (result,) = await self.attempt([command])
+    async def replace(self, name: bytes, old: bytes, entry: Sequence[bytes]) -> bool:
+        """Stores an entry without a lease. Returns false if the key no longer has the old bytes, or after an error."""
+        (reply,) = await self.traced(b"HOARD.SET", [name], self.attempt([(b"HOARD.SET", name, *entry, b"IFEQ", old)]))
         self.near.remove([name])
-        return result in (b"OK", 1)
+        return bool(reply == b"OK")
 
     async def release(self, tokens: Mapping[bytes, bytes], markers: Mapping[bytes, bytes] | None = None) -> None:
         """If this fails, the leases and their markers expire."""

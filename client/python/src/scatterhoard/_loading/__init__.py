@@ -47,7 +47,7 @@ from ..errors import Error, Overloaded, WrongServer
 from .background import Caller, observe_transactions
 from .deadlock import Flight, FlightTable, Load, Wait, has_permit, outer_loads
 from .process import Encoded, Process
-from .refresh import PAUSE_SECONDS_MIN, Refresher, outlasts, pause_after
+from .refresh import CHECKS_PER_PERIOD, FirstReads, Refresher, Witness, outlasts, pause_after
 from .uncached import Reason
 from .verify import Verifier, chance
 
@@ -68,6 +68,8 @@ REFRESHES_MAX = 16
 NESTED_LOADS_MAX = 32
 # The leases of a slot have no room for a longer key.
 KEY_BYTES_MAX = 448 << 10
+# Appended to a name, for the lease to replace a fresh value. All libraries use it.
+SIBLING_SUFFIX = b"\0refresh"
 
 
 @dataclass(slots=True)
@@ -87,6 +89,9 @@ class Call:
     """No lease of the last lookup began earlier."""
     is_apart: bool = False
     """Its loader runs in another thread or task, also if the caller waits. So no caller waits for a reload."""
+    witness: Witness | None = None
+    is_constant: bool = False
+    """Its loader returns a value that the caller already had."""
     is_uncommitted: bool = False
     """Its last load has read a transaction that may still be rolled back."""
     deadlocked: Mapping[bytes, bytes | None] | None = None
@@ -135,6 +140,7 @@ class Core:
         self._refreshes = threading.Semaphore(REFRESHES_MAX)
         self._verifier = Verifier(settings, runtime, self.cluster, process)
         self.refresher = Refresher(settings, runtime, process)
+        self.first_reads = FirstReads()
         process.nears.add(near)
 
     def get_near(self, name: bytes, codec: Codec) -> Any:
@@ -217,6 +223,7 @@ class Core:
         )
 
     async def close(self) -> None:
+        self._table.is_closed = True
         self.refresher.close()
         # First, because a removal that is cancelled becomes pending.
         await self.runtime.stop(self.grace_seconds)
@@ -238,7 +245,18 @@ class Core:
         stored during the load replaces the result of the loader. `patience` limits the wait for other callers."""
         call = Call(loader, codec, lifetime, next(self._ticks), monotonic(), prefers_stored, {}, Grants(), {}, {})
         call.gives_up_at, call.is_apart = call.started_at + patience, is_apart
-        if self._settings.verify and is_verifiable and chance() < self._settings.verify:
+        call.is_constant = not is_verifiable
+        if is_apart:
+            call.witness = self.refresher.claim_witness(names[0])
+        try:
+            return await self._collect(call, names)
+        finally:
+            if call.witness:
+                call.witness.awaited_until = 0
+
+    async def _collect(self, call: Call, names: Sequence[bytes]) -> dict[bytes, Any]:
+        loader, codec = call.loader, call.codec
+        if self._settings.verify and not call.is_constant and chance() < self._settings.verify:
             call.samples = {}
         requested = names
         alone = []
@@ -389,6 +407,8 @@ class Core:
         except Unreadable as error:
             self.process.log_unreadable(stored or b"", call.codec, error)
             return False
+        if call.witness:
+            call.witness.record(stored)
         if hit:
             self.stats.cluster_hits += 1
             if call.samples is not None and hit != b"stale":
@@ -417,8 +437,8 @@ class Core:
                     misses[name] = reply
                 elif reply[0] == b"stale" and token_of(reply):
                     stale[name] = reply
-                elif (period := call.lifetime.period) and outlasts(reply, period):
-                    await self.cluster.limit_freshness(name, reply, period, call.lifetime.tags)
+                elif (period := call.lifetime.period) and not call.is_apart:
+                    await self._reload_if_overdue(call, name, reply, period)
             if stale and reloads_later:
                 self._start_reload(call, self._leases(call, stale))
             if misses:
@@ -561,9 +581,9 @@ class Core:
         outer, load = outer_loads.get(), Load(self._table, call.flights, call.held, self.runtime.stack())
         spans, started_at = self._settings.spans, monotonic()
         try:
-            if self._settings.skips_uncommitted:
-                observe_transactions()
             outer_loads.set((*outer, load))
+            if self._settings.skips_uncommitted:
+                observe_transactions(starts_loader=not call.is_constant)
             for flight in call.flights.values():
                 flight.load = load
             loading = self._load_apart(call.loader, names) if call.is_apart else call.loader(names)
@@ -599,6 +619,8 @@ class Core:
         is_late = monotonic() > leases.ends_at
         filled = await self.cluster.fill(leases, stored)
         call.hand_over(leases.tokens)
+        if call.witness and filled:
+            call.witness.record(*leases.sent.values())
         self.process.uncached.record([*filled, *leases.refused], filled, Reason.REFUSED)
         if is_late and leases.tokens.keys() - filled - leases.witnesses.keys():
             log.warning("cache %s: a load that outlasted its lease is not cached; raise `lease`", self._settings.name)
@@ -625,6 +647,42 @@ class Core:
         finally:
             self._reloads.discard(leases)
 
+    async def _reload_if_overdue(self, call: Call, name: bytes, reply: Reply, period: float) -> None:
+        """Replaces an entry that lacks the period, one period after its first read."""
+        if outlasts(reply, period) and not self.first_reads.is_due(name, period):
+            return
+        self.first_reads.pop(name, None)
+        try:
+            if outlasts(reply, period):
+                await self._replace_fresh(call, name, reply)
+        except Exception as error:
+            raise_interruption(error)
+            log.warning("cache %s: a reload failed; the old value is served", self._settings.name, exc_info=True)
+            self.runtime.spawn(self._release_after_pause(call.hand_over(call.held.copy())))
+
+    async def _replace_fresh(self, call: Call, name: bytes, reply: Reply) -> bool:
+        """The cluster grants no lease for a fresh value, so this takes that of a sibling key. Returns true if the entry
+        is gone. Rejected: a deletion lets callers wait, and storing it with a deadline would drop its tags."""
+        if reply[0] == b"negative":
+            # No condition tells it from a key that was deleted meanwhile.
+            (count,) = await self.cluster.attempt([(b"DEL", name)])
+            self.near.remove([name])
+            return not isinstance(count, Error)
+        sibling, is_replaced = name + SIBLING_SUFFIX, False
+        await self.cluster.lookup([sibling], call.held)
+        if sibling not in call.held:
+            return False
+        stored = await self._run_loader(call, [name])
+        if name in stored:
+            entry = call.lifetime.arguments(stored[name])
+            if (is_replaced := await self.cluster.replace(name, reply[1], entry)) and call.witness:
+                call.witness.record(entry[0])
+        else:
+            with contextlib.suppress(Error):
+                await self.delete([name])
+        await self.cluster.release(call.hand_over({sibling: call.held[sibling]}))
+        return is_replaced
+
     async def _release_after_pause(self, tokens: dict[bytes, bytes]) -> None:
         """Meanwhile the leases keep all processes from calling a failing source again."""
         await self.runtime.sleep(STALE_SECONDS)
@@ -642,7 +700,7 @@ class Core:
             own = replace(call, loader=loader, flights={}, held=Grants(), values={}, is_apart=False)
             try:
                 work = self._reload(own, leases)
-                await (self._traced_refresh(leases, work) if call.is_apart else work)
+                await (self._traced_refresh(list(leases.tokens), work) if call.is_apart else work)
             finally:
                 self._refreshes.release()
 
@@ -652,29 +710,36 @@ class Core:
         elif not context.run(self.runtime.spawn_reload, reload()):
             self._refreshes.release()
 
-    async def refresh_if_due(self, name: bytes, loader: Loader, codec: Codec, lifetime: Lifetime) -> float:
-        """Returns the time until the next check. It is no read, and never loads without a lease."""
+    async def refresh_if_due(
+        self, name: bytes, loader: Loader, codec: Codec, lifetime: Lifetime, witness: Witness | None
+    ) -> float | None:
+        """See `Registration.check`. It is no read, and never loads without a lease."""
         assert lifetime.period
         now = monotonic()
+        if witness and now < witness.awaited_until:
+            return lifetime.period / CHECKS_PER_PERIOD
         call = Call(loader, codec, lifetime, next(self._ticks), now, False, {name: Flight(now)}, Grants(), {}, {})
+        call.witness = witness
         try:
             (reply,) = await self._look_up(call, [name], is_traced=False)
+            if witness and witness.refutes(reply):
+                await self.cluster.release(call.hand_over(call.held.copy()))
+                return None
             if outlasts(reply, lifetime.period):
-                # The cluster grants no lease for a fresh value. Unlike a deletion, this lets no caller wait.
-                is_due = await self.cluster.limit_freshness(name, reply, PAUSE_SECONDS_MIN, lifetime.tags)
-                return 0 if is_due else lifetime.period
+                is_gone = await self._traced_refresh([name], self._replace_fresh(call, name, reply))
+                return 0 if is_gone else lifetime.period
             if not token_of(reply):
                 return pause_after(reply, lifetime.period)
             leases = self._leases(call, {name: reply})
             try:
                 if reply[0] == b"load":
                     self.process.late.watch(leases)
-                return 0 if await self._traced_refresh(leases, self._replace_values(call, leases)) else lifetime.period
+                return 0 if await self._traced_refresh([name], self._replace_values(call, leases)) else lifetime.period
             finally:
                 self.process.late.forget(leases)
         except BaseException as error:
             await self._release(call, error)
             raise
 
-    def _traced_refresh(self, leases: Leases, work: Awaitable[T]) -> Awaitable[T]:
-        return self._settings.spans.refresh(list(leases.tokens), work) if self._settings.spans else work
+    def _traced_refresh(self, names: list[bytes], work: Awaitable[T]) -> Awaitable[T]:
+        return self._settings.spans.refresh(names, work) if self._settings.spans else work

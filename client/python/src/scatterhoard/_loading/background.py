@@ -66,11 +66,11 @@ def is_django_site() -> bool:
     return bool((apps := getattr(sys.modules.get("django.apps"), "apps", None)) and apps.ready)
 
 
-def observe_transactions() -> None:
+def observe_transactions(*, starts_loader: bool = False) -> None:
     if is_django_site():
         from . import django_transactions
 
-        django_transactions.observe_connections()
+        django_transactions.observe_connections(starts_loader=starts_loader)
 
 
 class KeyedCall(functools.partial[Any]):

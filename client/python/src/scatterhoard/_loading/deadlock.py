@@ -83,6 +83,7 @@ class FlightTable:
     def __init__(self, flights: Mapping[bytes, Flight], databases: frozenset[tuple[str, int]], scope: Hashable) -> None:
         self.flights = flights
         self.scope = scope
+        self.is_closed = False
         self._databases = databases
         self._pid = os.getpid()
         _tables.add(weakref.ref(self, _tables.discard))

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable
 from contextvars import Context
 from dataclasses import dataclass, field
 
+from .._arguments import KeyChanged
 from .._clock import monotonic
 from .._connection.cluster import log
 from .._resp import Reply
@@ -45,14 +46,51 @@ class Refresh:
 
 
 @dataclass(slots=True, eq=False)
+class Witness:
+    """The entry that the first call of a registration has read or stored, or else its last refresh.
+
+    With `key=`, the arguments have more data than the key, which an invalidation outdates. Any other entry may follow
+    one, so it ends the registration. The next call starts another.
+    """
+
+    awaited_until: float
+    """Until then, the first call may still be running."""
+    is_claimed: bool = False
+    digest: int | None = None
+
+    def record(self, stored: bytes | None) -> None:
+        self.digest = hash(stored)
+
+    def refutes(self, reply: Reply) -> bool:
+        """Takes a reply to `HOARD.GET` with a lease."""
+        match reply:
+            case [b"value" | b"stale", stored, *_]:
+                return hash(stored) != self.digest
+            case [b"load", *_]:
+                return True
+        return False
+
+
+class FirstReads(dict[bytes, float]):
+    """The times at which callers have first found an entry that outlasts its period."""
+
+    def is_due(self, name: bytes, period: float) -> bool:
+        if name not in self and len(self) >= REGISTRATIONS_MAX:
+            self.clear()
+        now = monotonic()
+        return now >= self.setdefault(name, now) + period
+
+
+@dataclass(slots=True, eq=False)
 class Registration:
     name: bytes
     refresh: Refresh
-    check: Callable[[], Awaitable[float]]
-    """Reloads the key if it is due. Returns the time until the next check."""
+    check: Callable[[], Awaitable[float | None]]
+    """Reloads the key if it is due. Returns the time until the next check, or None if there is none."""
     context: Context
     order: bytes
     """That of its dicts. See `_functions`."""
+    witness: Witness | None
     read_at: float = field(default_factory=monotonic)
     due_at: float = 0.0
 
@@ -102,6 +140,14 @@ class Refresher:
         self._plan(registration, min(registration.refresh.every / CHECKS_PER_PERIOD, FIRST_PAUSE_SECONDS_MAX))
         start_job(self._runtime, self._running, self._run, lambda: bool(self.registered))
 
+    def claim_witness(self, name: bytes) -> Witness | None:
+        """Returns it only to the first call of a registration."""
+        witness = registration.witness if (registration := self.registered.get(name)) else None
+        if witness is None or witness.is_claimed:
+            return None
+        witness.is_claimed = True
+        return witness
+
     def close(self) -> None:
         self.registered.clear()
         self._changed.set()
@@ -143,11 +189,15 @@ class Refresher:
         return self.registered.get(registration.name) is registration
 
     async def _check(self, registration: Registration) -> None:
-        pause = registration.refresh.every
+        pause: float | None = registration.refresh.every
         try:
             pause = await registration.check()
+        except KeyChanged:
+            pause = None
         except Exception:
             log.warning("cache %s: a refresh failed; the next period repeats it", self._settings.name, exc_info=True)
         finally:
             self._checking.discard(registration)
-            self._plan(registration, pause)
+            if pause is None and self._is_current(registration):
+                self.registered.pop(registration.name, None)
+            self._plan(registration, pause or 0)
