@@ -19,7 +19,7 @@ pub(crate) struct OwnAddress {
     is_new: bool,
     /// True while `--join` has other nodes than when this folder was last admitted.
     has_other_list: AtomicBool,
-    /// True while that list also has a new address, and omits a member. The node may then be a copy at a reused address.
+    /// True while that list also has a new address, and has dropped a member. The node may then be a copy at a reused address.
     replaces_member: AtomicBool,
     has_reached_cluster: AtomicBool,
 }

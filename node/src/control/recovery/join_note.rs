@@ -56,6 +56,11 @@ pub(crate) async fn write(core: Arc<ControlContext>) {
     }
 }
 
+/// The noted addresses.
+pub(super) async fn noted_list(core: &ControlContext) -> BTreeSet<SocketAddr> {
+    Note::read(core).await.map(|it| it.list).unwrap_or_default()
+}
+
 /// Returns true if the list has the noted addresses. The entry for this node itself may have followed its move.
 pub(super) async fn is_unchanged(core: &ControlContext, list: &Addresses) -> bool {
     Note::read(core).await.zip(Note::new(core, list)).is_some_and(|(old, new)| {

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 
 use futures_util::future::join_all;
 use scatterhoard_cluster::Target;
-use scatterhoard_ring::{ClusterMap, Feature, NodeId, Place};
+use scatterhoard_ring::{ClusterMap, NodeId, Place};
 use tokio::time::Instant;
 
 use super::answer::TIMEOUT;
@@ -38,13 +38,12 @@ pub(super) async fn compare_list(core: &ControlContext, map: &ClusterMap, list: 
     // A silent list is not absent: the first of several copies has one.
     let has_list = !list.unresolved.is_empty() || list.resolved.iter().any(|&it| it != own);
     let is_other = has_list && !join_note::is_unchanged(core, list).await;
-    let mut members = map.members.values().map(|it| it.endpoints.peer);
     let has_new =
         !list.unresolved.is_empty() || list.resolved.iter().any(|&it| !is_recorded(map, it));
-    // Before that version, no list is noted, so each would count as changed.
-    let replaces_member = map.versions.allows(Feature::JoinLists)
-        && has_new
-        && members.any(|it| it != own && !list.resolved.contains(&it));
+    let is_dropped =
+        |it: &SocketAddr| *it != own && is_recorded(map, *it) && !list.resolved.contains(it);
+    let replaces_member =
+        is_other && has_new && join_note::noted_list(core).await.iter().any(is_dropped);
     core.discovery.address.record_list(is_other, replaces_member);
 }
 
@@ -73,7 +72,14 @@ pub(crate) async fn probe(
         join_all(old.map(|(_, addr)| fetch((NodeId::default(), addr)))),
         join_all(last.iter().copied().map(fetch)),
     );
-    let maps = Vec::from_iter(any.into_iter().flatten().filter(|it| it.1.cluster == own.cluster));
+    // The list may name a node by another address than the one that it advertises.
+    let is_in_list = |addr| {
+        let mut answers = collection.answers.by_address.values();
+        answers.any(|it| Some(it.info.node) == core.shared.peers.node_at(addr))
+    };
+    let maps =
+        any.into_iter().flatten().filter(|it| it.1.cluster == own.cluster && !is_in_list(it.0));
+    let maps = Vec::from_iter(maps);
     let is_missed = |&(node, old): &(NodeId, SocketAddr)| {
         maps.iter().all(|(addr, map)| *addr != old && misses(map, own, node))
     };

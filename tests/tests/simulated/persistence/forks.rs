@@ -268,6 +268,17 @@ fn copies_at_a_reused_address_do_not_touch_their_original() {
 }
 
 #[test]
+fn a_cluster_starts_after_a_new_node_was_added_to_its_seeds() {
+    let mut cluster = builder(3, Always).partitions(1).by_hand().build(seed());
+    set(&mut cluster, 1, "first");
+    cluster.end_processes(&ALL, Stop);
+    let new = cluster.join();
+    cluster.nodes().into_iter().for_each(|node| cluster.set_join_list(node, &[1, new]));
+    start(&mut cluster, &ALL);
+    assert_has(&mut cluster, 3, "first");
+}
+
+#[test]
 fn a_first_node_that_has_lost_its_folder_stops_its_own_cluster_for_the_earlier_one() {
     let mut cluster = builder(3, Always).partitions(1).by_hand().build(seed());
     cluster.end_invariants();
