@@ -228,9 +228,11 @@ impl Leaver {
         }
     }
 
-    /// Returns true if a group that needs this node is placed on another one that it reaches, and that does not vote yet.
+    /// Returns true if a group that needs this node is placed on another one that it reaches, and that does not vote yet. Only a group
+    /// that reaches a majority can give it a vote.
     pub fn is_handing_over(&self, map: &ClusterMap, is_reached: impl Fn(NodeId) -> bool) -> bool {
-        self.replicas.iter().filter(|it| it.is_needed(map)).any(|it| {
+        let has_majority = |it: &HeldReplica| 2 * (it.reached_count + 1) > it.voters_count;
+        self.replicas.iter().filter(|it| it.is_needed(map) && has_majority(it)).any(|it| {
             let others = map.placement(it.group).into_iter().flat_map(|it| it.nodes());
             others.filter(|&node| node != self.node && is_reached(node)).count() > it.reached_count
         })

@@ -81,6 +81,29 @@ fn a_new_or_resumed_leader_first_waits_for_contacts() {
 }
 
 #[test]
+fn only_a_group_with_a_majority_is_handed_over() {
+    let map = cluster_map(3, 1);
+    for (voters_count, reached_count, expected) in [(1, 0, true), (2, 1, true), (3, 0, false)] {
+        let (group, generation) = (partition(0), Generation::new(1));
+        let leaver = Leaver {
+            node: node(1),
+            replicas: vec![HeldReplica {
+                group,
+                generation,
+                votes: true,
+                voters_count,
+                reached_count,
+            }],
+            elapsed: SECOND,
+            timeout: SECOND,
+            if_needed: IfNeeded::StayForHandover,
+            idle_for: SECOND,
+        };
+        assert_eq!(leaver.is_handing_over(&map, |_| true), expected, "{leaver:?}");
+    }
+}
+
+#[test]
 fn a_leaving_node_outstays_its_timeout_only_for_a_group_that_needs_it() {
     let mut map = cluster_map(3, 1);
     apply_change(&mut map, MapChange::MarkLeaving { node: node(1) });
