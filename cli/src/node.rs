@@ -246,7 +246,7 @@ async fn enter(
     settings: &Settings,
 ) -> anyhow::Result<()> {
     node.join_or_create().await?;
-    default_folder::remove_if_joined(settings);
+    default_folder::set_aside_if_unused(settings);
     let Some(files) = files.take() else { return Ok(()) };
     takeover::run(node, files, settings).await
 }

@@ -470,10 +470,12 @@ impl Node {
     /// leaderships: if all nodes stop, the last one would otherwise get all data. Without, it [leaves](Self::leave), and
     /// continues after `timeout` while other nodes take over a partition that would be unavailable without this one.
     pub fn stop(&self, timeout: Duration) -> BoxFuture<'_, ()> {
-        if !self.core.shared.is_persistent() {
-            return self.leave_with(timeout, IfNeeded::StayForHandover);
-        }
         Box::pin(async move {
+            let saving = self.core.control.admission.saving.lock().await;
+            if !self.core.shared.is_persistent() {
+                drop(saving);
+                return self.leave_with(timeout, IfNeeded::StayForHandover).await;
+            }
             let started_at = Instant::now();
             uses::log_all(&self.core.partitions, timeout).await;
             Box::pin(redis_files::stop::write_last_files(&self.core, timeout / 2)).await;

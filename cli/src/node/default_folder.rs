@@ -1,11 +1,11 @@
 //! The folder below `--state-dir` in which a single node without `--data-dir` keeps its keys, as `redis-server` keeps a dump.
 
 use std::fs;
-use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use scatterhoard_node::settings::Config;
 use scatterhoard_node::storage::{Disk, SystemDisk};
 use scatterhoard_node::{ClusterVersion, Node, PersistenceMode};
 use tracing::warn;
@@ -22,18 +22,21 @@ fn path(settings: &Settings) -> Option<PathBuf> {
     let (ip, port) = (config.peer.ip(), config.peer.port());
     let ip = if ip.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { ip };
     let name = format!("{}_{port}.data", ip.to_string().replace(':', "_"));
-    // A redis.conf says itself whether keys are saved.
-    let is_undecided = config.data_dir.is_none() && !config.replaces_redis && port != 0;
-    Some(settings.state_dir.as_ref().filter(|_| is_undecided)?.join(name))
+    Some(settings.state_dir.as_ref().filter(|_| port != 0)?.join(name))
+}
+
+/// A redis.conf says itself whether keys are saved.
+fn is_wanted(config: &Config) -> bool {
+    config.join.is_empty()
+        && config.data_dir.is_none()
+        && !config.replaces_redis
+        && config.fsync != Some(PersistenceMode::Off)
+        && config.cluster_version_max >= VERSION_MIN
 }
 
 /// The folder of a node that may stay alone.
 pub(super) fn open(settings: &Settings) -> Option<Arc<dyn Disk>> {
-    let config = &settings.config;
-    let is_wanted = config.join.is_empty()
-        && config.fsync != Some(PersistenceMode::Off)
-        && config.cluster_version_max >= VERSION_MIN;
-    let path = path(settings).filter(|_| is_wanted)?;
+    let path = path(settings).filter(|_| is_wanted(&settings.config))?;
     if let Err(error) = fs::create_dir_all(&path) {
         warn!(path = %path.display(), %error, "keys are not saved; set --data-dir, or --fsync off");
         return None;
@@ -43,21 +46,28 @@ pub(super) fn open(settings: &Settings) -> Option<Arc<dyn Disk>> {
 
 /// Lets the next start create a new cluster, with the flags that it has then, such as `--standalone`.
 pub(super) fn remove_if_empty(node: &Node, settings: &Settings) {
-    if let Some(path) = path(settings).filter(|_| node.has_saved_nothing())
+    if let Some(path) =
+        path(settings).filter(|_| is_wanted(&settings.config) && node.has_saved_nothing())
         && let Err(error) = fs::remove_dir_all(&path)
     {
         warn!(path = %path.display(), %error, "cannot delete a folder without keys");
     }
 }
 
-/// Deletes the keys from the time before `--join`. A later start without that flag must not serve them.
-pub(super) fn remove_if_joined(settings: &Settings) {
-    let Some(path) = path(settings).filter(|_| !settings.config.join.is_empty()) else { return };
-    match fs::remove_dir_all(&path) {
-        Ok(()) => {
-            warn!(path = %path.display(), "deleted the keys that this node has saved while it was alone")
-        }
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        Err(error) => warn!(path = %path.display(), %error, "cannot delete outdated keys"),
+/// Renames the folder if this node runs without it. A later start must not serve keys that have changed meanwhile.
+pub(super) fn set_aside_if_unused(settings: &Settings) {
+    let Some(path) = path(settings).and_then(|it| it.canonicalize().ok()) else { return };
+    let data_dir = settings.config.data_dir.as_ref().and_then(|it| it.canonicalize().ok());
+    if is_wanted(&settings.config) || data_dir.as_ref() == Some(&path) {
+        return;
+    }
+    let outdated = path.with_extension("outdated");
+    let _usually_absent = fs::remove_dir_all(&outdated);
+    match fs::rename(&path, &outdated) {
+        Ok(()) => warn!(
+            path = %outdated.display(),
+            "the keys that this node has saved while it was alone are not loaded; use that folder as --data-dir, or delete it"
+        ),
+        Err(error) => warn!(path = %path.display(), %error, "cannot rename outdated keys"),
     }
 }

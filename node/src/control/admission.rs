@@ -27,6 +27,8 @@ pub(crate) struct AdmissionState {
     pub(crate) leave_requested: CancellationToken,
     /// Cancelled when the cluster has removed this node.
     pub(crate) removed: CancellationToken,
+    /// Locked while a node with a default folder admits a second one, or stops with that folder. In between, its keys would be nowhere.
+    pub(crate) saving: tokio::sync::Mutex<()>,
     /// The partitions whose last copy this node has dropped when it left.
     pub(crate) dropped: OnceLock<String>,
 }
@@ -39,6 +41,7 @@ impl AdmissionState {
             leaving: AtomicBool::new(false),
             leave_requested: CancellationToken::new(),
             removed: CancellationToken::new(),
+            saving: tokio::sync::Mutex::default(),
             dropped: OnceLock::new(),
         }
     }

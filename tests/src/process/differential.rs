@@ -109,7 +109,10 @@ impl Pair {
     fn with_flags(nodes_count: usize, flags: &[&str]) -> Self {
         Self {
             redis: RedisServer::start(),
-            cluster: Cluster::with_flags(nodes_count, &[flags, &["--max-value", "1mb"]].concat()),
+            cluster: Cluster::with_flags(
+                nodes_count,
+                &[flags, &["--max-value", "1mb", "--fsync", "off"]].concat(),
+            ),
             differences: Differences::read(),
         }
     }

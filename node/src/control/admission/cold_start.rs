@@ -163,7 +163,15 @@ impl<'a> Restart<'a> {
         let Some(map) = core.shared.cluster_map.newest() else {
             return Err(StartError::Stopped);
         };
-        membership::check_settings(core, &map)?;
+        membership::check_settings(core, &map).map_err(|error| {
+            match core.shared.has_default_folder() {
+                true => StartError::Refused(format!(
+                    "{error}. To start without its saved keys, delete {}",
+                    self.path()
+                )),
+                false => error,
+            }
+        })?;
         if !map.persistence.is_on() {
             return self.join_without_persistence(&map).await;
         }

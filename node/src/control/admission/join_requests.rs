@@ -43,7 +43,11 @@ pub(crate) async fn handle_join(core: &Arc<ControlContext>, request: JoinRequest
     };
     let (name, node) = (member.name.clone(), member.node);
     let replaces = replaced_member(core, &map, &member, is_name_exclusive).await;
-    let change = match (map.persistence.is_on() && !core.shared.has_default_folder(), replaces) {
+    let ends_saving = map.persistence.is_on() && core.shared.has_default_folder();
+    let Ok(_saving) = ends_saving.then(|| core.admission.saving.try_lock()).transpose() else {
+        return JoinResponse::Retry("it stops, or admits another node".to_owned());
+    };
+    let change = match (map.persistence.is_on() && !ends_saving, replaces) {
         (true, replaces) => admission_with_folder(core, &map, member, replaces).await,
         (false, Ok(replaces)) => {
             end_saving(core, &map).await.map(|()| MapChange::AddMember { member, replaces })

@@ -545,7 +545,7 @@ async fn refusal_by_old_member(core: &ControlContext, map: &ClusterMap) -> Optio
 /// at once would get replicas, and count as a failed node.
 pub(super) fn check_settings(core: &ControlContext, map: &ClusterMap) -> Result<(), StartError> {
     check_version(map.versions.active)?;
-    ports_mode::check(&core.shared, map)?;
+    ports_mode::check(&core.shared.config, map)?;
     let (config, settings) = (&core.shared.config, &map.settings);
     let version = Feature::DatabaseSettings.version();
     if !config.noeviction_databases.is_empty() && map.versions.required < version {

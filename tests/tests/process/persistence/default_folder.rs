@@ -47,6 +47,15 @@ fn with_fsync_off_it_keeps_none() {
 }
 
 #[test]
+fn keys_from_before_a_run_without_the_folder_are_not_loaded() {
+    let mut cluster = single_node(&[]);
+    for flags in [&["--fsync", "off"][..], &[]] {
+        cluster.set_flags(0, flags);
+        assert_eq!(restart(&mut cluster, End::Stop), Value::Integer(0));
+    }
+}
+
+#[test]
 fn after_a_join_it_hands_over_its_keys_and_never_loads_its_files() {
     for end in [End::Stop, End::Kill] {
         let mut cluster = single_node(&[]);

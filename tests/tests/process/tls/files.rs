@@ -10,7 +10,7 @@ use super::{TIMEOUT, redis_cli};
 /// Restarts the node, and connects with a client that knows only the root.
 fn assert_served(cluster: &mut Cluster, authority: &Authority, flags: &[&str]) {
     cluster.kill(0);
-    cluster.set_flags(0, flags);
+    cluster.set_flags(0, &[flags, &["--fsync", "off"]].concat());
     cluster.start(0);
     let addr = cluster.ports(0).any_key();
     wait_until("it listens", TIMEOUT, || {

@@ -4,7 +4,7 @@
 
 use scatterhoard_ring::{ClusterMap, Member, Sharding};
 
-use crate::shared::Shared;
+use crate::config::Config;
 use crate::start_error::StartError;
 
 /// Distance from the main Redis port to the one that a node derives from it.
@@ -21,8 +21,7 @@ pub(crate) fn of_member(member: &Member) -> Option<Sharding> {
 }
 
 /// `--any-key-database-0` can give a cluster the ports of the other mode. Then that flag or the members' ports agree.
-pub(super) fn check(shared: &Shared, map: &ClusterMap) -> Result<(), StartError> {
-    let config = &shared.config;
+pub(super) fn check(config: &Config, map: &ClusterMap) -> Result<(), StartError> {
     let mode = map.settings.any_key_database_0;
     if config.ports_mode.is_none_or(|it| it == mode)
         || config.any_key_database_0 == mode
@@ -36,14 +35,8 @@ pub(super) fn check(shared: &Shared, map: &ClusterMap) -> Result<(), StartError>
         }
         _ => ("sharded", "without --standalone, or with `cluster-enabled yes` in its redis.conf"),
     };
-    let own =
-        shared.storage.as_ref().filter(|_| shared.has_default_folder() && shared.is_persistent());
-    let anew = own.map(|it| {
-        format!(". To start without its saved keys, delete {}", it.folder.path("").display())
-    });
     Err(StartError::Refused(format!(
         "the cluster is {cluster}, and the two Redis ports of this node are swapped: start it {remedy}, or choose its \
-         ports with --listen and --any-key{}",
-        anew.unwrap_or_default()
+         ports with --listen and --any-key"
     )))
 }
