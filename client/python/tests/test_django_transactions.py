@@ -1,5 +1,6 @@
 """Loaders in transactions of sites that need their own process: for the order of imports, or for other apps."""
 
+import os
 import subprocess
 import sys
 
@@ -31,7 +32,7 @@ def names():
 def run(node, name, tmp_path):
     def run(script, *apps):
         command = [sys.executable, "-c", f"{SITE}\nNAME = {name!r}\n{script}", tmp_path / "db", node.url(), *apps]
-        subprocess.run(command, check=True, timeout=PATIENCE)
+        subprocess.run(command, env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}, check=True, timeout=PATIENCE)
 
     return run
 
