@@ -61,6 +61,7 @@ pub trait DataSource<K, V>: Send + Sync + 'static {
     ///
     /// # Errors
     /// Those of the source that concern all keys.
+    #[expect(clippy::type_complexity, reason = "an alias would hide the two levels of errors")]
     fn load_entries(
         &self,
         keys: &[K],

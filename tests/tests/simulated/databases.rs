@@ -110,7 +110,7 @@ fn databases_are_counted_copied_and_flushed_from_any_node() {
 fn keyspace_figure(info: &str, database: u8, name: &str) -> u64 {
     let line = info.split(&format!("db{database}:")).nth(1).expect(info);
     let value = line.split(&format!("{name}=")).nth(1).expect(info);
-    value.split(|it: char| !it.is_ascii_digit()).next().unwrap().parse().expect(info)
+    value.split(|it: char| !it.is_ascii_digit()).next().expect(info).parse().expect(info)
 }
 
 #[test]

@@ -44,9 +44,8 @@ impl ConnectionState {
                 return self.kill_clients(&filters, KillForm::Address, &mut reply).await;
             }
             ClientCommand::Kill { filters, skip_me } => {
-                return self
-                    .kill_clients(&filters, KillForm::Filters { skip_me }, &mut reply)
-                    .await;
+                let form = KillForm::Filters { skip_me };
+                return self.kill_clients(&filters, form, &mut reply).await;
             }
             ClientCommand::Unblock { id, mode } => self.unblock_client(id, mode, &mut reply).await,
             ClientCommand::SetName { name } => {

@@ -7,7 +7,7 @@ use super::{End, TIMEOUT};
 
 fn call(cluster: &Cluster, node: usize, line: &str) -> Value {
     let words = Vec::from_iter(line.split(' ').map(str::as_bytes));
-    Connection::open(cluster.ports(node).any_key(), TIMEOUT).unwrap().call(&words).unwrap()
+    Connection::open(cluster.ports(node).any_key(), TIMEOUT).expect(line).call(&words).expect(line)
 }
 
 /// Returns the number of keys afterwards.

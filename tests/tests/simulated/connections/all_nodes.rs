@@ -9,9 +9,10 @@ use super::{SECOND, check};
 fn passwords(cluster: &mut Cluster) -> String {
     let password = |node| match cluster.send_once(node, "ECHO open").as_str() {
         "open" => '-',
-        _ => {
-            "ab".chars().find(|it| cluster.send_once(node, &format!("AUTH {it}")) == "OK").unwrap()
-        }
+        _ => "ab"
+            .chars()
+            .find(|it| cluster.send_once(node, &format!("AUTH {it}")) == "OK")
+            .expect("a password"),
     };
     (1..=3).map(password).collect()
 }
