@@ -312,9 +312,20 @@ impl Launcher {
     }
 
     fn hoard(&self, count: usize, pin: CpuPin, flags: &[&str]) -> anyhow::Result<Option<System>> {
-        let Some(program) = &self.programs.hoard else { return Ok(None) };
+        self.build(Build::Current, count, pin, flags)
+    }
+
+    /// Nodes of either build with these flags.
+    pub(crate) fn build(
+        &self,
+        build: Build,
+        count: usize,
+        pin: CpuPin,
+        flags: &[&str],
+    ) -> anyhow::Result<Option<System>> {
+        let Ok((name, program)) = self.programs.of(build) else { return Ok(None) };
         let nodes = self.ports(count)?;
-        let system = self.start(SCATTERHOARD, Kind::Hoard, &nodes, |_, node| {
+        let system = self.start(name, Kind::Hoard, &nodes, |_, node| {
             pin.apply(hoard_command(program, node, &nodes, flags))
         });
         system.map(Some)

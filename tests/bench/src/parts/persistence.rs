@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use crate::measure::{Setup, sample_of};
 use crate::process::{CpuPin, join, read_usage, take_peak_bytes, terminate, total_cpu};
 use crate::report::{Metric, Sample, Section, format_thousands};
-use crate::system::{Kind, System, check_outcome};
+use crate::system::{Build, Kind, NODES, System, check_outcome};
 
 /// Each server has its own working directory.
 const EVERYSEC: &[&str] = &["--data-dir", "data", "--fsync", "everysec", "--maxmemory", "8gb"];
@@ -49,6 +49,8 @@ pub(super) fn three_nodes(setup: &Setup, section: &mut Section) -> anyhow::Resul
     let mut systems = Vec::new();
     for (name, flags) in [("everysec", EVERYSEC), ("no disk", &[])] {
         systems.extend(setup.launcher.hoard_cluster_with(flags)?.map(|it| it.named(name.into())));
+        let baseline = setup.launcher.build(Build::Baseline, NODES, CpuPin::Anywhere, flags)?;
+        systems.extend(baseline.map(|it| it.named(format!("baseline, {name}"))));
     }
     compare_writes(setup, section, &systems, &writes(setup, 100_000))
 }
@@ -138,16 +140,14 @@ fn compare_writes(
     systems
         .iter()
         .try_for_each(|it| setup.fill(it, &load.workload).and_then(|()| await_files(it)))?;
-    for pipeline in [1, 16] {
-        let mut load = Load { pipeline, ..load.clone() };
-        section.cases.push(setup.interleave(
-            format!("SET, pipeline {pipeline}"),
-            systems,
-            |system| {
-                load.workload.seed += 1;
-                measure_writes(system, &load)
-            },
-        )?);
+    for (title, clients, pipeline) in
+        [("1 client", 1, 1), ("50 clients", 50, 1), ("50 clients, pipeline 16", 50, 16)]
+    {
+        let mut load = Load { clients, pipeline, ..load.clone() };
+        section.cases.push(setup.interleave(format!("SET, {title}"), systems, |system| {
+            load.workload.seed += 1;
+            measure_writes(system, &load)
+        })?);
     }
     Ok(())
 }

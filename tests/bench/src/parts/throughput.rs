@@ -8,7 +8,7 @@ use super::GET_AND_SET;
 use crate::measure::{Setup, measure_load, measure_load_at};
 use crate::process::CpuPin;
 use crate::report::{HostInfo, Section, format_thousands};
-use crate::system::{Kind, System};
+use crate::system::{Build, Kind, System};
 
 /// Requests per second in the open loop: well below the capacity of all systems on a small machine.
 const RATE_ONE_NODE: u32 = 20_000;
@@ -29,7 +29,8 @@ pub(super) fn unreplicated(setup: &Setup, section: &mut Section) -> anyhow::Resu
             load.workload.keys = setup.amount(keys);
             load
         };
-        let systems = setup.single_servers()?;
+        let mut systems = setup.single_servers()?;
+        systems.extend(setup.launcher.build(Build::Baseline, 1, setup.pins.server, &[])?);
         systems.iter().try_for_each(|it| setup.fill(it, &load(Command::Set, 1).workload))?;
         for (name, command) in GET_AND_SET {
             for &pipeline in pipelines {
