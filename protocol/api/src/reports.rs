@@ -89,7 +89,7 @@ pub struct Statistics {
     /// Number of connected clients.
     pub clients: usize,
     /// Up to 10 slots of the sharded database that it leads, those with the highest rate of commands first. Missing in
-    /// release 5078941.
+    /// release 0.1.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "Vec<SlotUsage>"))]
     pub busiest_slots: Option<Vec<SlotUsage>>,

@@ -60,11 +60,11 @@ pub struct ClusterStatus {
     pub epoch: String,
     /// Release of the node that answers.
     pub version: String,
-    /// Missing in release 5078941.
+    /// Missing in release 0.1.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "VersionStatus"))]
     pub cluster_version: Option<VersionStatus>,
-    /// Missing in release 5078941.
+    /// Missing in release 0.1.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "PersistenceStatus"))]
     pub persistence: Option<PersistenceStatus>,
@@ -111,7 +111,7 @@ pub struct ClusterStatus {
     pub controller: Controller,
     /// All members, also those that do not respond.
     pub members: Vec<Member>,
-    /// Missing in release 5078941.
+    /// Missing in release 0.1.0.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "Partitioning"))]
     pub partitioning: Option<Partitioning>,
