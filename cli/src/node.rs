@@ -60,6 +60,7 @@ fn run_with_log(mut settings: Settings, log: &Log) -> anyhow::Result<ExitCode> {
     unknown_variables::warnings().iter().for_each(|warning| warn!("{warning}"));
     settings.notices.iter().for_each(|notice| warn!("{notice}"));
     settings.config = fd_limit::apply_fd_limit(settings.config)?;
+    default_folder::move_to_data_dir(&settings)?;
     let (files, threads) = (takeover::examine(&mut settings)?, settings.threads);
     let runtime = runtime().context("cannot start the runtime")?;
     let others = (1..threads).map(start_thread).collect::<Result<_, _>>();

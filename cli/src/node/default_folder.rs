@@ -5,10 +5,11 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use anyhow::Context;
 use scatterhoard_node::settings::Config;
-use scatterhoard_node::storage::{Disk, SystemDisk};
+use scatterhoard_node::storage::{Disk, Inspection, SystemDisk};
 use scatterhoard_node::{ClusterVersion, Node, PersistenceMode};
-use tracing::warn;
+use tracing::{info, warn};
 
 use crate::config::settings::Settings;
 
@@ -26,12 +27,40 @@ fn path(settings: &Settings) -> Option<PathBuf> {
 }
 
 /// A redis.conf says itself whether keys are saved.
-fn is_wanted(config: &Config) -> bool {
+fn saves_alone(config: &Config) -> bool {
     config.join.is_empty()
-        && config.data_dir.is_none()
         && !config.replaces_redis
         && config.fsync != Some(PersistenceMode::Off)
         && config.cluster_version_max >= VERSION_MIN
+}
+
+fn is_wanted(config: &Config) -> bool {
+    saves_alone(config) && config.data_dir.is_none()
+}
+
+/// Keeps the keys of a single node that gets its first `--data-dir`. Must precede any write to that folder.
+pub(super) fn move_to_data_dir(settings: &Settings) -> anyhow::Result<()> {
+    let config = &settings.config;
+    let data_dir = config.data_dir.as_ref().filter(|it| !it.join("node").exists());
+    let (Some(path), Some(data_dir)) = (path(settings), data_dir) else { return Ok(()) };
+    let disk = SystemDisk::new(path.clone());
+    let map = Inspection::of_small_files(&disk).ok().and_then(|it| it.map);
+    // A running node has the lock. This one then fails, because its peer port is in use.
+    if !saves_alone(config) || map.is_none_or(|it| !it.persistence.is_on()) || disk.lock().is_err()
+    {
+        return Ok(());
+    }
+    let (from, to) = (path.display(), data_dir.display());
+    fs::create_dir_all(data_dir)
+        .and_then(|()| fs::rename(&path, data_dir.canonicalize()?))
+        .with_context(|| {
+            format!(
+                "this node has saved keys in {from}. To keep them, move its files to {to}; to start empty, delete it. \
+                 The node cannot rename that folder"
+            )
+        })?;
+    info!(%from, %to, "the saved keys are moved to --data-dir");
+    Ok(())
 }
 
 /// The folder of a node that may stay alone.
@@ -61,8 +90,8 @@ pub(super) fn set_aside_if_unused(settings: &Settings) {
     if is_wanted(&settings.config) || data_dir.as_ref() == Some(&path) {
         return;
     }
-    let outdated = path.with_extension("outdated");
-    let _usually_absent = fs::remove_dir_all(&outdated);
+    let mut names = (1_u64..).map(|number| path.with_extension(format!("outdated-{number}")));
+    let outdated = names.find(|it| !it.exists()).expect("not all numbers are taken");
     match fs::rename(&path, &outdated) {
         Ok(()) => warn!(
             path = %outdated.display(),

@@ -1,5 +1,9 @@
 //! A single node without `--data-dir` keeps its keys, as `redis-server` does. A cluster of such nodes keeps none.
 
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
 use scatterhoard_tests::process::resp::{Connection, Value};
 use scatterhoard_tests::process::{Cluster, wait_until};
 
@@ -53,6 +57,45 @@ fn keys_from_before_a_run_without_the_folder_are_not_loaded() {
         cluster.set_flags(0, flags);
         assert_eq!(restart(&mut cluster, End::Stop), Value::Integer(0));
     }
+}
+
+#[test]
+fn it_takes_its_keys_to_a_new_data_folder_and_uses_the_mode_of_that() {
+    let mut cluster = single_node(&[]);
+    let folder = cluster.dir().join("new/data");
+    cluster.set_flags(0, &["--data-dir", folder.to_str().unwrap()]);
+    assert_eq!(restart(&mut cluster, End::Stop), Value::Integer(1));
+    wait_until("everysec", TIMEOUT, || cluster.status(0)["persistence"]["mode"] == "everysec");
+}
+
+#[test]
+fn it_does_not_start_empty_if_its_keys_cannot_move_to_the_new_data_folder() {
+    let mut cluster = single_node(&[]);
+    let folder = cluster.dir().join("volume");
+    fs::create_dir_all(folder.join("lost+found")).unwrap();
+    End::Stop.apply(&mut cluster, 0);
+    cluster.set_flags(0, &["--data-dir", folder.to_str().unwrap()]);
+    cluster.start(0);
+    wait_until("it exits", TIMEOUT, || cluster.exit_status(0).is_some());
+    assert!(cluster.log(0).contains("To keep them, move its files"), "{}", cluster.log(0));
+    cluster.set_flags(0, &[]);
+    cluster.start(0);
+    cluster.wait_ready();
+    assert_eq!(call(&cluster, 0, "DBSIZE"), Value::Integer(1));
+}
+
+#[test]
+fn an_outdated_folder_does_not_replace_an_earlier_one() {
+    let mut cluster = single_node(&[]);
+    for flags in [&["--fsync", "off"][..], &[], &["--fsync", "off"]] {
+        cluster.set_flags(0, flags);
+        restart(&mut cluster, End::Stop);
+        assert_eq!(call(&cluster, 0, "SET later 1"), Value::ok());
+    }
+    let log = cluster.log(0);
+    let paths = log.split_whitespace().filter_map(|it| it.strip_prefix("path="));
+    let outdated = BTreeSet::from_iter(paths.filter(|it| it.contains(".outdated")));
+    assert_eq!(outdated.iter().filter(|it| Path::new(it).join("map").exists()).count(), 2, "{log}");
 }
 
 #[test]
