@@ -124,7 +124,8 @@ fn mode(
     mode
 }
 
-/// The file that Redis would load, and the names of all its files.
+/// The file to import, and the names of all files of Redis. Unlike Redis, a node whose `appendonly` was just turned on does not
+/// ignore the dump.
 fn takeover(
     conf: &mut Directives,
     appends: bool,
@@ -141,9 +142,10 @@ fn takeover(
     let (dump, manifest) = (conf.dir.join(dump), format!("{folder}/{log}.manifest"));
     let (used, unused, paths) = if appends {
         // Before Redis 7, there was only one file.
-        (vec![folder_at, log_at], vec![dump_at], vec![conf.dir.join(manifest), conf.dir.join(log)])
+        let paths = vec![conf.dir.join(manifest), conf.dir.join(log), dump];
+        (vec![folder_at, log_at, dump_at], Vec::new(), paths)
     } else {
-        (vec![dump_at], vec![folder_at, log_at], vec![dump.clone()])
+        (vec![dump_at], vec![folder_at, log_at], vec![dump])
     };
     let found = paths.iter().find(|path| {
         path.try_exists().unwrap_or_else(|error| {
@@ -156,14 +158,8 @@ fn takeover(
         None => format!("nothing to import: there is no {}", paths[0].display()),
     };
     used.into_iter().for_each(|at| conf.applied(at, &text));
-    let (setting, command) = if appends { ("yes", "SAVE") } else { ("no", "BGREWRITEAOF") };
-    let text = format!("not read with appendonly {setting}; for the files of {command}");
-    unused.into_iter().for_each(|at| conf.applied(at, &text));
-    if appends && found.is_none() && dump.exists() {
-        let dump = dump.display();
-        let text = format!("as in Redis, appendonly yes does not load {dump}; `hoard import` can");
-        conf.differs(dump_at, text);
-    }
+    let text = "not read with appendonly no; for the files of BGREWRITEAOF";
+    unused.into_iter().for_each(|at| conf.applied(at, text));
     (found.cloned(), names)
 }
 

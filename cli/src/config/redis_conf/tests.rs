@@ -302,7 +302,7 @@ fn the_files_that_redis_would_load_are_imported() {
         ("", Some("snapshot"), Some("dump.rdb")),
         ("save 60 1\nsave \"\"", None, Some("dump.rdb")),
         ("save ''\nsave \"60 1\"\ndbfilename b.rdb", Some("snapshot"), None),
-        ("appendonly yes\nappendfsync always", Some("always"), None),
+        ("appendonly yes\nappendfsync always", Some("always"), Some("dump.rdb")),
         ("appendonly yes\nappendfilename old.aof", Some("everysec"), Some("old.aof")),
         (
             "appendonly yes\nappenddirname logs",

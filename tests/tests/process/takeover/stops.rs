@@ -81,6 +81,21 @@ fn a_dump_stays_after_nosave_without_persistence_and_if_it_was_put_there_for_a_r
 }
 
 #[test]
+fn a_dump_is_imported_if_appendonly_has_no_files_yet() {
+    let mut earlier = Site::new("");
+    earlier.start();
+    earlier.server().run("SET k dumped");
+    earlier.server().run("SAVE");
+    let mut site = Site::new("appendonly yes");
+    site.write("dump.rdb", earlier.read("dump.rdb"));
+    site.start();
+    assert_eq!(site.server().run("GETSET k newer"), Value::bulk("dumped"));
+    site.restart();
+    site.cluster.wait_ready();
+    assert_eq!(site.server().run("GET k"), Value::bulk("newer"));
+}
+
+#[test]
 fn the_restore_of_the_latest_requested_dump_is_not_ignored() {
     let mut site = Site::new("appendonly yes\nsave \"\"");
     site.start();
