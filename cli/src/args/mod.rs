@@ -182,8 +182,8 @@ pub(crate) enum Command {
     Queues(QueuesArgs),
     /// Show or change which writes survive a stop of all nodes
     ///
-    /// always: all acknowledged writes. everysec: all but those of the last 2 s. snapshot: those before the last
-    /// snapshot or clean stop. off: none; this deletes the data files of all members.
+    /// always: all acknowledged writes. everysec: all, but a power cut can lose those of the last 2 s. snapshot: those
+    /// before the last snapshot or clean stop. off: none; this deletes the data files of all members.
     ///
     /// All members need a --data-dir. The cluster serves clients during a change. Waits until the promise of the mode
     /// holds, and exits with 1 if it does not within --wait.
