@@ -98,20 +98,16 @@ async fn nodes_see_each_other_hear_news_and_notice_who_is_gone() {
 
 #[tokio::test]
 async fn a_node_that_says_goodbye_is_gone_before_silence_would_tell() {
-    let patient = |node, seeds: &[SocketAddr]| GossipConfig {
-        interval: Duration::from_millis(200),
-        ..config(node, seeds)
-    };
+    // Silence takes ten intervals, which is longer than `until` waits.
+    let patient =
+        |node, seeds: &[SocketAddr]| GossipConfig { interval: TIMEOUT / 6, ..config(node, seeds) };
     let first = start(patient(1, &[])).await;
     let second = start(patient(2, &[first.local_addr()])).await;
     let mut views = second.views();
     until(&mut views, |view| view.alive.len() == 2).await;
     until(&mut first.views(), |view| view.alive.len() == 2).await;
-    let stopped = tokio::time::Instant::now();
     first.stop().await;
     until(&mut views, |view| nodes(view) == [2]).await;
-    // Less than the timeout of an unresponsive node: ten intervals, two seconds.
-    assert!(stopped.elapsed() < Duration::from_millis(1500), "{:?}", stopped.elapsed());
 }
 
 #[tokio::test]
