@@ -2,6 +2,7 @@
 
 import contextlib
 
+import psycopg
 import pytest
 import sqlalchemy as sa
 from alembic.autogenerate import compare_metadata
@@ -134,3 +135,30 @@ def test_a_broken_trigger_is_removed_from_a_table_that_cannot_be_cached(database
     database.execute("ALTER TABLE a ENABLE ROW LEVEL SECURITY; ALTER SCHEMA scatterhoard_queries RENAME TO former")
     assert problems(queries("a", "b").install(database.connection)) == ["has row-level security", None]
     assert [it for it, _ in database.execute(TRIGGERS)] == ["b"]
+
+
+@pytest.mark.parametrize("installer", ["owner", "administrator"])
+def test_the_roles_that_could_dump_the_database_still_can(database, installer):
+    owner, backup = database.new_role(), database.new_role()
+    database.execute(
+        f"""ALTER DATABASE {database.name} OWNER TO {owner}; ALTER TABLE a OWNER TO {owner};
+        ALTER TABLE b OWNER TO {owner}; GRANT SELECT ON a, b TO {backup}"""
+    )
+    with database.connect(owner if installer == "owner" else "app") as connection:
+        queries("a").install(connection)
+    for role in owner, backup:
+        assert "COPY scatterhoard_queries.marks" in database.postgres.run("pg_dump", database.url(role))
+    with database.connect(backup) as connection, pytest.raises(psycopg.errors.InsufficientPrivilege):
+        connection.execute("DELETE FROM scatterhoard_queries.marks")
+
+
+@pytest.mark.parametrize("relation", ["marks", "marks_serial_seq", "skips"])
+def test_a_role_that_cannot_repair_dumps_gets_a_warning(database, relation, caplog):
+    database.execute(f"ALTER TABLE a OWNER TO {(role := database.new_role())}")
+    database.execute(queries("a").install_sql())
+    database.execute(f"REVOKE SELECT ON scatterhoard_queries.{relation} FROM PUBLIC")
+    with database.connect(role) as connection:
+        assert queries("a").install(connection) == [("a", None, True)]
+        assert "a: watched, but pg_dump by other roles fails" in caplog.text
+        database.execute(queries("a").install_sql())
+        assert queries("a").status(connection) == [("a", None, False)]

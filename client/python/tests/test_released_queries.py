@@ -1,6 +1,7 @@
 """The installation of cached queries that release 0.1.5 made, and the results that it stored."""
 
 import json
+import subprocess
 
 import psycopg
 import pytest
@@ -24,14 +25,16 @@ RECORDED_VERSIONS = """
     $$"""
 # The results of a table that has just changed would expire during a slow test.
 OLD_MARKS = "UPDATE scatterhoard_queries.marks SET created = now() - interval '1 day'"
+# The recorded application has no such action.
+MIGRATE = "import runpy, sys; del sys.argv[0]; runpy.run_path(sys.argv[0])['call_command']('migrate')"
 
 
 class Installation:
     def __init__(self, url, cache_url, client):
-        self._urls, self.client = (url, cache_url), client
+        self.urls, self.client = (url, cache_url), client
 
     def execute(self, sql, params=None):
-        with psycopg.connect(self._urls[0], cursor_factory=psycopg.ClientCursor) as connection:
+        with psycopg.connect(self.urls[0], cursor_factory=psycopg.ClientCursor) as connection:
             connection.execute(sql, params)
 
     def restore_versions(self):
@@ -43,7 +46,7 @@ class Installation:
 
     def run(self, *actions):
         """Returns the result of each `read`."""
-        return [json.loads(it) for it in run(FOLDER / "application.py", *self._urls, *actions).splitlines()]
+        return [json.loads(it) for it in run(FOLDER / "application.py", *self.urls, *actions).splitlines()]
 
 
 @pytest.fixture
@@ -90,3 +93,17 @@ def test_a_restored_database_has_new_results_which_survive_another_installation(
     installation.restore_keys()
     reads = installation.run("read", "install", "read", "write", "read")
     assert reads == [results("miss"), results("hit"), results("miss", "Coffee")]
+
+
+def test_the_next_migrate_lets_a_backup_role_dump_and_keeps_the_results(installation, postgres, name):
+    url = postgres.url.replace("app@", f"{name}@").replace("/postgres?", "/recorded?")
+    installation.execute(
+        f"""CREATE USER {name}; GRANT USAGE ON SCHEMA shop TO {name};
+        GRANT SELECT ON ALL TABLES IN SCHEMA public, shop TO {name}"""
+    )
+    with pytest.raises(subprocess.CalledProcessError):
+        postgres.run("pg_dump", url)
+    assert installation.run("read") == [results("miss")]
+    run("-c", MIGRATE, FOLDER / "application.py", *installation.urls)
+    assert "COPY scatterhoard_queries.marks" in postgres.run("pg_dump", url)
+    assert installation.run("read") == [results("hit")]

@@ -6,6 +6,7 @@ The manual has one exception: a write fails if its trigger can neither mark it n
 import contextlib
 import itertools
 import logging
+import subprocess
 from collections.abc import Callable
 
 import psycopg
@@ -15,6 +16,8 @@ from model import REAL, Cause, Error, Steps, Table
 from postgres_site import PostgresSite
 
 SCHEMA = "scatterhoard_queries"
+# The role of a backup. It has no grants, but like any such role, it is exempt from row security.
+DUMPER = "dumper"
 
 log = logging.getLogger(__name__)
 
@@ -29,7 +32,18 @@ class CachedQueries:
         self._site = site
         self._application = application
         self._numbers = itertools.count()
+        site.run(f"CREATE USER {DUMPER} BYPASSRLS", databases=(REAL,))
         self._administer(self._install)
+
+    def act_dump_queries_as_another_role(self, _: Table) -> Steps:
+        """It may fail only if an earlier act has caused a problem that the product reports."""
+        failure = self._dump_failure()
+        assert not failure or any(it.needs_install for it in self._status()), failure
+        yield None
+
+    def act_revoke_reads_of_marks(self, _: Table) -> Steps:
+        """Queries still hit, as with an installation of 0.1.5."""
+        yield from self._run("REVOKE SELECT ON @ FROM PUBLIC", "marks")
 
     def act_install_queries(self, _: Table) -> Steps:
         yield from self._repair_by_install()
@@ -109,7 +123,18 @@ class CachedQueries:
     def wrong_result(self) -> str:
         """The call of `problem` has loaded the results."""
         pairs = zip(self._status(), self._outcomes(), strict=False)
-        return "".join(f"{status}, but: {it}\n" for status, it in pairs if not status.problem and it != "hit")
+        misses = "".join(f"{status}, but: {it}\n" for status, it in pairs if not status.problem and it != "hit")
+        return misses or self._dump_failure()
+
+    def _dump_failure(self) -> str:
+        """Omits the other schemas: a grant on the tables would change their versions, and so hide an old result."""
+        # Renamed objects belong to the administrator.
+        renamed = f"--exclude-table={SCHEMA}.(marks|skips)[0-9]+"
+        try:
+            self._site.dump(REAL, DUMPER, f"--schema={SCHEMA}", renamed)
+        except subprocess.CalledProcessError:
+            return f"the role {DUMPER} cannot dump the schema {SCHEMA}"
+        return ""
 
     def _outcomes(self) -> list[str]:
         return [self._application.query(it) for it in self._site.tables[:QUERIED_TABLES_COUNT]]

@@ -68,6 +68,9 @@ class PostgresSite:
                 for (name,) in sorted(connection.execute(each)):
                     until(lambda name=name: _unless_deadlocked(connection, sql.replace("@", name)))
 
+    def dump(self, database: str, role: str, *flags: str) -> str:
+        return self._server.run("pg_dump", *flags, self.url(role, database))
+
     def outbox_file(self) -> str:
         """Returns the recorded file with the current names."""
         sections = (RECORDING / "postgres.toml").read_text().split("\n\n")
@@ -288,7 +291,7 @@ class PostgresSite:
         yield None
 
     def _dump(self, database: str, *flags: str) -> str:
-        return self._server.run("pg_dump", *flags, self.url(self.superuser, database))
+        return self.dump(database, self.superuser, *flags)
 
     def _restore(self, dump: Callable[[str], str], role: str) -> Steps:
         self._limit_connections(0)

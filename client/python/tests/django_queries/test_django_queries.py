@@ -448,6 +448,20 @@ def test_migrate_only_warns_if_it_may_not_install(postgres, monkeypatch, capsys)
     assert "cannot create the schema scatterhoard_queries: permission denied" in capsys.readouterr().err
 
 
+def test_migrate_warns_if_only_an_administrator_can_repair_dumps(postgres, monkeypatch, capsys):
+    with contextlib.closing(Database(postgres)) as other:
+        use_database("other", other)
+        manage("migrate", "--run-syncdb", "--database=other")
+        connections["other"].close()
+        other.execute(f"GRANT ALL ON ALL TABLES IN SCHEMA public TO {(role := other.new_role())}")
+        other.execute("REVOKE SELECT ON scatterhoard_queries.marks FROM PUBLIC")
+        monkeypatch.setitem(connections["other"].settings_dict, "USER", role)
+        manage("migrate", "--database=other", "--verbosity=0")
+        connections["other"].close()
+    warning = capsys.readouterr().err
+    assert "pg_dump by other roles fails" in warning and "cached_queries sql" in warning
+
+
 @pytest.mark.parametrize(
     ("setting", "message"),
     [

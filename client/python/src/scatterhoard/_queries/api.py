@@ -89,7 +89,7 @@ class Queries:
             installer.install(self._core.tables, self._application(), lambda _: True)
             status = installer.status(self._core.tables)
         for table in status:
-            if table.problem:
+            if table.problem or table.needs_install:
                 log.warning("%s", table)
         return status
 

@@ -36,6 +36,11 @@ LACKING_GRANTS = """
     SELECT count(*) FROM pg_proc WHERE pronamespace = 'scatterhoard_queries'::regnamespace
         AND NOT (has_function_privilege('public', oid, 'EXECUTE')
             AND has_schema_privilege('public', pronamespace, 'USAGE'))"""
+ALL_MAY_DUMP = """
+    SELECT has_table_privilege('public', marks, 'SELECT')
+        AND has_sequence_privilege('public', pg_get_serial_sequence(marks, 'serial'), 'SELECT')
+        AND has_sequence_privilege('public', 'scatterhoard_queries.skips', 'SELECT')
+    FROM CAST('scatterhoard_queries.marks' AS text) marks"""
 
 
 class InstallFailed(Error):
@@ -49,10 +54,13 @@ class TableStatus(NamedTuple):
     problem: str | None
     """The reason why its queries are not cached."""
     needs_install: bool = False
-    """True if installing ends the problem."""
+    """True if installing ends the problem. Without a problem, it means that other roles cannot dump the database."""
 
     def __str__(self) -> str:
-        return printable(f"{self.table}: {f'not cached: it {self.problem}' if self.problem else 'watched'}")
+        state = f"not cached: it {self.problem}" if self.problem else "watched"
+        if self.needs_install and not self.problem:
+            state += ", but pg_dump by other roles fails; install as the owner of the schema scatterhoard_queries"
+        return printable(f"{self.table}: {state}")
 
 
 def script(tables: Sequence[TableName], application: str | None) -> str:
@@ -111,6 +119,8 @@ class Installer:
             ((problem, is_repairable),) = self._step("inspect it", PROBLEM, [table.quoted()])
             if not problem and self._step("inspect it", LACKING_GRANTS)[0][0]:
                 problem = "needs functions that not all roles may call"
+            if not problem and not self._step("inspect it", ALL_MAY_DUMP)[0][0]:
+                return TableStatus(str(table), None, needs_install=True)
         except InstallFailed as error:
             problem = (
                 f"cannot be checked: {error}"

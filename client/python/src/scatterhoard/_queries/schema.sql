@@ -355,7 +355,8 @@ END $$;
 -- OWNERS AND RIGHTS
 --
 -- Everything belongs to the owner of `marks`, so readers and writers need no grants. Any role can add a mark, which only
--- ends a version. None can read or change the table directly.
+-- ends a version. None can change the table directly. All can read it and the sequences, or pg_dump would fail for each
+-- role that lacks a grant for this schema. The marks have no data of the application.
 
 DO $$
 DECLARE
@@ -383,3 +384,5 @@ END $$;
 GRANT USAGE ON SCHEMA scatterhoard_queries TO PUBLIC;
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA scatterhoard_queries TO PUBLIC;
 GRANT USAGE ON SEQUENCE scatterhoard_queries.skips TO PUBLIC;
+GRANT SELECT ON scatterhoard_queries.marks TO PUBLIC;
+GRANT SELECT ON ALL SEQUENCES IN SCHEMA scatterhoard_queries TO PUBLIC;

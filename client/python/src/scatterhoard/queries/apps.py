@@ -41,12 +41,18 @@ def _after_migrate(using: str, verbosity: int = 1, stdout: Any = None, **more: o
         try:
             status = [it for it in install(target) if it.problem != MISSING] if target else []
         except InstallFailed as error:
-            advice = "An administrator can run the output of `manage.py cached_queries sql`."
-            sys.stderr.write(f"Warning: cached queries are not fully installed: {error}\n{advice}\n")
+            _warn(error)
             return
+    if unrepaired := next((it for it in status if it.needs_install), None):
+        _warn(unrepaired)
     if verbosity and status:
         lines = [f"Cached queries: watching {sum(not it.problem for it in status)} of {len(status)} tables."]
         (stdout or sys.stdout).write("\n  ".join([*lines, *(str(it) for it in status if it.problem)]) + "\n")
+
+
+def _warn(cause: object) -> None:
+    advice = "An administrator can run the output of `manage.py cached_queries sql`."
+    sys.stderr.write(f"Warning: cached queries are not fully installed: {cause}\n{advice}\n")
 
 
 def _on_setting_changed(setting: str, **_: object) -> None:
