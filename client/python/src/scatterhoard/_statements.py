@@ -7,7 +7,9 @@ from typing import NamedTuple
 
 WORD = re.compile(r"[^\W\d]\w*")
 QUOTED = re.compile(r"""'[^'\\]*+'|"[^"]*+"|--[^\n\r]*+|/\*(?:(?!/\*|\*/).)*+\*/""", re.S)
-VERB = re.compile(r"(?:\A|;)(?:[\s(]|--[^\n]*+|/\*.*?\*/)*+(\w+)", re.S)
+# No attempt passes a semicolon, or a text with many of them would take quadratic time. So a comment can seem to have no
+# end, and its slash then counts as an unknown verb.
+VERB = re.compile(r"(?:\A|;)(?:[\s(]|--[^\n;]*+|/\*[^;]*?\*/)*+(\w+|/)")
 # A query without a table is mostly the call of a function, which may do anything.
 READS_TABLE = re.compile(r'\bfrom\s++[\w."]++(?!\s*\()')
 ROW_LOCK = re.compile(r"\bfor\s+(?:no\s+key\s+update|update|key\s+share|share)\b")
