@@ -408,6 +408,24 @@ def test_a_role_that_a_connection_has_got_in_its_pool_counts(queries, pool, data
         queries.fetch(pool, NAMES)
 
 
+@pytest.mark.parametrize(
+    ("setting", "word"),
+    [("role", "current_user"), ("role", "CURRENT_ROLE"), ("role", "(user)"), ("session_authorization", "session_user")],
+)
+def test_a_role_that_a_function_selects_gets_its_own_rows(queries, engine, database, setting, word):
+    ann, bob = database.new_role(), database.new_role()
+    database.execute(
+        f"""INSERT INTO products (id, name) VALUES (2, '{ann}'), (3, '{bob}'); GRANT SELECT ON products TO PUBLIC;
+        CREATE FUNCTION enter(text) RETURNS text RETURN set_config('{setting}', $1, true)"""
+    )
+    own = sa.text(f"SELECT name FROM products WHERE name = {word}").execution_options(cached=True)
+    with engine.connect() as connection:
+        for role in ann, ann, bob:
+            connection.execute(sa.text("SELECT enter(name) FROM products WHERE name = :role"), {"role": role})
+            assert connection.scalar(own) == role
+            connection.rollback()
+
+
 def test_the_versions_of_other_tenants_do_not_make_a_statement_busy(queries, pool, database):
     for tenant in range(6):
         database.execute(f"CREATE SCHEMA t{tenant}; CREATE TABLE t{tenant}.products AS TABLE products")

@@ -29,6 +29,8 @@ REFUSED = {
     **dict.fromkeys(("current_date", "current_time", "current_timestamp"), "uses the current time"),
     **dict.fromkeys(("localtime", "localtimestamp"), "uses the current time"),
     **dict.fromkeys(("regclass", "regnamespace", "regproc", "regprocedure", "regrole", "regtype"), "reads the catalog"),
+    # Any function can select another role unobserved.
+    **dict.fromkeys(("current_user", "current_role", "user"), "uses the current role"),
     "current_schema": "uses the search path",
     "system_user": "uses SYSTEM_USER",
     "tablesample": "takes a random sample",
