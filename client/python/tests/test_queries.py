@@ -190,7 +190,7 @@ def test_a_process_sees_its_own_commit_without_the_bell(queries, pool, monkeypat
     [
         "1::int2, 9007199254740993, 1.10, 'NaN'::numeric::text, 0.1::float4, 1e300::float8, true, NULL, '', 'ü\\'",
         "'\\x00ff'::bytea, ''::bytea, '0e7e5c3c-6d6e-4d3b-9f3a-000000000001'::uuid, '10.0.0.1/8'::inet, B'101'",
-        "date '2020-02-29', time '10:00', timetz '10:00+02', timestamp '2020-01-01 10:00:00.5', interval '1 day 1 s'",
+        "date '2020-02-29', time '10:00', timetz '10:00+02', date '2020-01-01' + interval '0.5', interval '1 day 1 s'",
         "timestamptz '2020-10-25 00:30Z', '{\"b\": [1, 2.5, null], \"a\": {}}'::json, '[1]'::jsonb, 'null'::jsonb",
         "int4range(1, 5), 'empty'::daterange, numrange(NULL, 1.5), '{{1, 2}, {3, NULL}}'::int[], '{}'::text[], (1, 2)",
     ],
@@ -452,6 +452,20 @@ def test_a_busy_statement_is_bypassed_for_a_second(queries, pool, clock):
     assert found == [([(it,)], "miss" if it < 4 else reader.BUSY) for it in range(6)]
     clock.advance(1)
     assert outcome(queries, pool, "SELECT price FROM products")[1] == "miss"
+
+
+@pytest.mark.parametrize(
+    "value_of", [lambda it: it, lambda it: it.astimezone(), dt.datetime.time, dt.datetime.timestamp, lambda it: [it]]
+)
+def test_an_exact_time_is_cached_only_if_it_repeats(queries, pool, client, name, value_of):
+    def kind(time):
+        return outcome(queries, pool, "SELECT name FROM products WHERE %s::text <> ''", [value_of(time)])[1]
+
+    times = [dt.datetime(2031, 3, 1, 5, 30, 0, it) for it in (1, 123_000, 654_321)]
+    assert [kind(it) for it in times] == [reader.NEW_TIME] * 3
+    assert not list(client.scan_iter(f"{name}:result:*"))
+    assert [kind(times[0]) for _ in range(2)] == ["miss", "hit"]
+    assert kind(times[0].replace(microsecond=0)) == kind(dt.datetime.combine(times[0], dt.time.max)) == "miss"
 
 
 def test_the_results_of_a_table_that_has_just_changed_expire_soon(queries, pool, database, client, name, monkeypatch):

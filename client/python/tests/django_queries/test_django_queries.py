@@ -208,6 +208,13 @@ def test_explain_names_the_reason_of_each_bypass(caplog):
         cached(products.get())
 
 
+def test_a_query_with_the_time_of_the_call_is_not_called_cached(caplog):
+    for age in range(3):
+        since = timezone.now().replace(microsecond=age + 1) - dt.timedelta(days=7)
+        assert "fraction of a second" in explain(Product.objects.filter(created__gte=since)).reasons[0]
+    assert (stats().misses, stats().checks, len(caplog.records)) == (0, 0, 1)
+
+
 def test_writes_never_act_on_cached_rows(database):
     products = cached(Product.objects.filter(name="milk"))
     assert list(products.all()) == []

@@ -22,6 +22,8 @@ PART = rf'(?:(?:"[^"]*+")++|{WORD})'
 TOKEN = re.compile(rf"({PART}(?:\s*+\.\s*+{PART})*+)|([!#%&*+/<=>?@^`|~-]++|\S)", re.A)
 # PostgreSQL reads these as the current time.
 RELATIVE_TIME = re.compile(r"(?<![a-z])(?:now|today|tomorrow|yesterday)(?![a-z])", re.I)
+# A time of day or a Unix time with a fraction of a second, other than the end of a range such as `time.max`.
+EXACT_TIME = re.compile(r"\.(?:(?<=\d:\d\d\.)|(?<=\d{10}\.))(?!999999)0*+[1-9]", re.A)
 
 QUERIES = frozenset({"select", "with", "table", "values"})
 REFUSED = {

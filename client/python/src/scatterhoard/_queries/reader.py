@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from .._clock import boottime
 from .._interruption import raise_interruption
 from .drivers import IDLE, Result, ServedCursor
-from .lexing import Statement, lex, names_in
+from .lexing import EXACT_TIME, Statement, lex, names_in
 from .memo import Memo, valid_for
 from .options import Settings
 from .reports import Expected, Reports, Uncached
@@ -47,6 +47,7 @@ ANALYSIS = """, scatterhoard_queries.unrepeatable(%s::text[], %s::text[], %s::te
 
 STREAMED = "it streams its rows"
 BUSY = "its tables change too often"
+NEW_TIME = "it has a new time with a fraction of a second; if that is the current time, round it"
 
 
 @dataclass(slots=True)
@@ -116,6 +117,8 @@ class Reader:
         self._analyses = Memo[Analysis]()
         self._checks = Memo[Check]()
         self._streaks = Memo[Streak]()
+        # The hashes of the statements with an exact time that this process has seen.
+        self._timed = Memo[bool]()
         # The reasons to bypass a database, a template or a statement for a while.
         self._pauses = Memo[tuple[type[Uncached], str]]()
 
@@ -150,6 +153,7 @@ class Reader:
             raise Expected("the driver cannot render the statement") from None
         statement = lex(text, binding)
         self._raise_if_paused((scope, hash(statement.text)), now)
+        self._raise_if_time_is_new(statement, now)
         for _ in range(ATTEMPTS_COUNT_MAX):
             try:
                 return self._attempt(call, scope, statement)
@@ -261,6 +265,13 @@ class Reader:
         if pause := self._pauses.get(key, now):
             kind, reason = pause
             raise kind(reason)
+
+    def _raise_if_time_is_new(self, statement: Statement, now: float) -> None:
+        """The reading of a clock never repeats, so its result would be garbage. A stored time does repeat, such as the
+        cursor of a page."""
+        if EXACT_TIME.search(statement.text) and not self._timed.get(key := hash(statement.text), now):
+            self._timed.put(key, True, valid_for(self._settings.ttl, subject=None))
+            raise Uncached(NEW_TIME)
 
 
 def _key(query: Query) -> str:
