@@ -185,6 +185,51 @@ def test_a_process_sees_its_own_commit_without_the_bell(queries, pool, monkeypat
     assert outcome(queries, pool)[0] == []
 
 
+@pytest.mark.parametrize("sql", ["DELETE FROM jobs WHERE id = 1", "DELETE FROM regions", "TRUNCATE jobs"])
+def test_an_unrelated_deletion_ends_no_check(queries, pool, database, monkeypatch, sql):
+    database.execute(
+        """CREATE TABLE jobs (id int, product int REFERENCES products ON DELETE CASCADE);
+        CREATE TABLE regions (id int PRIMARY KEY); ALTER TABLE shops ADD region int REFERENCES regions"""
+    )
+    both, rung = "SELECT name FROM products, shops", []
+    outcome(queries, pool, both)
+    checks_count = queries.stats().checks
+    monkeypatch.setattr(queries._core.store, "ring", rung.append)
+    queries.fetch(pool, sql)
+    assert (outcome(queries, pool, both)[1], queries.stats().checks, rung) == ("hit", checks_count, [])
+
+
+@pytest.mark.parametrize(
+    ("action", "sql"),
+    [
+        ("ON DELETE CASCADE", 'DELETE FROM "All Regions"'),
+        ("ON DELETE SET NULL", 'WITH gone AS (DELETE FROM public."All Regions") SELECT 1'),
+        ("ON DELETE SET DEFAULT", 'MERGE INTO "All Regions" USING (SELECT) one ON true WHEN MATCHED THEN DELETE'),
+        ("", 'TRUNCATE "All Regions" CASCADE'),
+    ],
+)
+def test_a_deletion_is_seen_at_once_along_a_chain_of_foreign_keys(queries, pool, database, action, sql):
+    database.execute(
+        """CREATE TABLE "All Regions" (id int PRIMARY KEY); INSERT INTO "All Regions" VALUES (1);
+        CREATE TABLE towns (id int PRIMARY KEY REFERENCES "All Regions" ON DELETE CASCADE);
+        INSERT INTO towns VALUES (1)"""
+    )
+    queries.fetch(pool, "DELETE FROM towns WHERE id = 0")
+    queries.fetch(pool, f"ALTER TABLE shops ADD town int REFERENCES towns {action}; UPDATE shops SET town = 1")
+    assert outcome(queries, pool, "SELECT id FROM shops WHERE town = 1")[0] == [(1,)]
+    queries.fetch(pool, sql)
+    assert outcome(queries, pool, "SELECT id FROM shops WHERE town = 1")[0] == []
+
+
+def test_a_deletion_ends_all_checks_if_the_foreign_keys_cannot_be_read(queries, new_pool, database):
+    database.execute(f"GRANT ALL ON shops, products TO {(role := database.new_role())}")
+    database.execute("REVOKE SELECT ON pg_constraint FROM PUBLIC")
+    pool = new_pool(role)
+    assert outcome(queries, pool) == ([("tea",)], "miss")
+    queries.fetch(pool, "DELETE FROM shops")
+    assert outcome(queries, pool) == ([], "miss")
+
+
 @pytest.mark.parametrize(
     "value",
     [
@@ -507,7 +552,7 @@ def test_memory_is_bounded_for_any_number_of_statements(queries, pool, monkeypat
 
 def test_the_remembered_effect_of_a_write_has_none_of_its_values():
     effect = effect_of("""INSERT INTO "Shops" VALUES (17, 'a long text; delete it')""")
-    assert (effect.words, effect.reaches_all) == ({"insert", "into", "shops", "values"}, False)
+    assert (effect.words, effect.deletes) == ({"insert", "into", "shops", "values"}, False)
 
 
 def test_without_a_cluster_queries_work_and_say_so_once(new_queries, pool, caplog):

@@ -14,8 +14,8 @@ VERB = re.compile(r"(?:\A|;)(?:[\s(]|--[^\n;]*+|/\*[^;]*?\*/)*+(\w+|/)")
 READS_TABLE = re.compile(r'\bfrom\s++[\w."]++(?!\s*\()')
 ROW_LOCK = re.compile(r"\bfor\s+(?:no\s+key\s+update|update|key\s+share|share)\b")
 WRITE = re.compile(r"\b(?:insert|update|delete|merge|truncate|copy)\b")
-# Foreign keys carry these to tables that the statement does not name.
-DELETION = re.compile(r"\b(?:delete|truncate)\b")
+# It follows all foreign keys, whatever their actions.
+CASCADING_TRUNCATE = frozenset({"truncate", "cascade"})
 
 QUERIES = frozenset({"select", "with", "table", "values", "explain"})
 WRITES = frozenset({"insert", "update", "delete", "merge", "replace", "truncate", "copy"})
@@ -36,8 +36,10 @@ class Effect(NamedTuple):
     """It changes or locks rows."""
     words: frozenset[str] = frozenset()
     """The names of the tables that it changes consist of some of these, in lower case."""
+    deletes: bool = False
+    """It may also change the tables whose foreign keys have an action for deletions."""
     reaches_all: bool = False
-    """It may also change tables that it does not name."""
+    """It may change any table."""
     may_define: bool = False
     """It may create or alter objects."""
     calls: bool = False
@@ -74,7 +76,8 @@ def _effect(sql: str) -> Effect:
     code, locks_count = ROW_LOCK.subn("", code)
     if verb in WRITES or ((verb in ("with", "explain") or not is_single) and WRITE.search(code)):
         names = QUOTED.sub(lambda it: it[0] if it[0][0] == '"' else " ", sql) if is_certain else sql
-        return Effect(may_set, True, words_of(names), bool(DELETION.search(code)))
+        words = words_of(names)
+        return Effect(may_set, True, words, "delete" in words, reaches_all=words >= CASCADING_TRUNCATE)
     calls = verb in QUERIES and not is_ordinary and "(" in code
     return Effect(may_set, locks_count > 0, calls=calls) if may_set or locks_count else NONE
 

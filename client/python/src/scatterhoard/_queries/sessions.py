@@ -4,7 +4,7 @@ application's transaction."""
 import contextlib
 import math
 import weakref
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
 from .._clock import boottime
@@ -15,6 +15,17 @@ SERVER_VERSION_MIN = 140000
 # Each query of the library begins with the columns of `scope()`.
 SCOPE_COLUMNS = 5
 NOT_INSTALLED = {"3F000", "42883"}
+# Names have no schema, as for bells. The actions are CASCADE, SET NULL and SET DEFAULT.
+CASCADES = """
+    WITH RECURSIVE keys AS (
+        SELECT DISTINCT parent.relname AS parent, child.relname AS child
+        FROM pg_constraint JOIN pg_class parent ON parent.oid = confrelid JOIN pg_class child ON child.oid = conrelid
+        WHERE confdeltype IN ('c', 'n', 'd')
+    ), chains AS (
+        SELECT parent, child FROM keys WHERE child = ANY (%s::name[])
+        UNION SELECT keys.parent, chains.child FROM keys JOIN chains ON keys.child = chains.parent
+    )
+    SELECT parent::text, child::text FROM chains"""
 
 HAS_WRITTEN = "the transaction has written or locked rows"
 
@@ -45,6 +56,8 @@ class Session:
         """The current transaction may have changed a setting, so its end may change the scope."""
         self.changed: set[str] = set()
         """The watched tables that the current transaction may have changed."""
+        self.deleted: set[str] = set()
+        """The words of the deletions in the current transaction."""
         self.has_defined = False
         self.has_marks = False
         """It has used the objects of the library, so it is a candidate for a sweep."""
@@ -124,6 +137,14 @@ class Session:
         connection: Any = self._reference()
         with contextlib.suppress(self.driver.error), isolated(self.driver, connection):
             self.driver.run(connection, "SET LOCAL synchronous_commit = off; SELECT scatterhoard_queries.sweep()")
+
+    def cascades(self, tables: Collection[str]) -> list[Row] | None:
+        """Returns pairs of names: a table, and one of `tables` that a deletion from it can change. The connection must
+        not be in a transaction. Returns None if the database does not answer."""
+        if (connection := self._reference()) is not None:
+            with contextlib.suppress(self.driver.error), isolated(self.driver, connection):
+                return self.driver.run(connection, CASCADES, [list(tables)])
+        return None
 
     def _accept(self, asked_at: float, row: Row) -> None:
         server, settings, isolation, has_written, self._may_switch_role = row[:SCOPE_COLUMNS]
