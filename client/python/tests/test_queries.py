@@ -627,8 +627,21 @@ def test_the_orm_gets_its_objects_and_their_eager_loads(queries, engine):
 
     found = []
     explained = [kinds(queries.explain(lambda name=name: load(name))) for name in ("tea", "tea", "milk")]
-    assert explained == [["miss", "miss"], ["hit", "hit"], ["hit", "miss"]]
+    assert explained == [["miss", "miss", "bypass"], ["hit", "hit", "bypass"], ["hit", "miss", "bypass"]]
     assert repr(found) == "[[Decimal('3.20')], [Decimal('3.20')], []]"
+
+
+def test_explain_lists_the_count_of_a_page_and_lazy_loads(queries, engine):
+    def page():
+        with orm.Session(engine) as session, session.begin_nested():
+            shops = sa.select(Shop).execution_options(cached=True)
+            assert len(session.scalars(shops).one().products) == 1
+            assert session.scalar(sa.select(sa.func.count()).select_from(shops.subquery())) == 1
+            session.execute(sa.delete(Product).where(Product.id == 0))
+
+    found = queries.explain(page)
+    assert (kinds(found), found.is_cached, queries.stats().bypasses) == (["miss", "bypass", "bypass"], False, 0)
+    assert "not cached: it does not ask for the cache\n  SELECT count(*)" in str(found)
 
 
 def test_a_transaction_sees_its_own_writes_and_others_only_after_its_commit(queries, engine):

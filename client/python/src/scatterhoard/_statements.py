@@ -58,6 +58,12 @@ def effect_of(sql: object) -> Effect:
     return _remembered_effect(sql) if len(sql) <= REMEMBERED_LENGTH_MAX else _effect(sql)
 
 
+def reads_rows(sql: str) -> bool:
+    """Returns true for a query, unless it only calls functions, as those that set up a connection do."""
+    code = QUOTED.sub(_placeholder, sql).lower()
+    return bool((verb := VERB.match(code)) and verb[1] in QUERIES and words_of(code) & {"from", "table"})
+
+
 def words_of(text: str) -> frozenset[str]:
     return frozenset(WORD.findall(text.lower()))
 

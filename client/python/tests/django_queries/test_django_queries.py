@@ -202,10 +202,18 @@ def test_explain_names_the_reason_of_each_bypass(caplog):
         (found,) = explain(query).reasons
         assert reason in found
     assert str(explain(products.order_by("?"))).startswith("not cached: the result of the function random")
-    assert str(explain(Product.objects.count)) == "not cached: no statement has asked for the cache"
+    assert str(explain(lambda: None)) == "not cached: there was no query"
     assert (stats().bypasses, len(caplog.records)) == (8, 3)
     with pytest.raises(TypeError, match="needs a queryset or a manager, not Product"):
         cached(products.get())
+
+
+def test_explain_lists_the_queries_that_do_not_ask_for_the_cache():
+    found = explain(transaction.atomic(lambda: [it.shop.name for it in cached(Product.objects)]))
+    assert (kinds(found), found.is_cached, stats().bypasses) == (["miss", "bypass"], False, 0)
+    assert found.reasons == ["it does not ask for the cache"] and 'FROM "Shops"' in found.outcomes[1].sql
+    with override_settings(CACHES={"default": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"}}):
+        assert kinds(explain(lambda: (names(), Tag.objects.count()))) == ["bypass", "bypass"]
 
 
 def test_a_query_with_the_time_of_the_call_is_not_called_cached(caplog):
@@ -250,7 +258,7 @@ def test_the_queries_of_signals_are_not_cached(database):
     try:
         names()
         database.execute("INSERT INTO shop_tag (name) VALUES ('new')")
-        assert kinds(explain(names)) == ["hit"]
+        assert kinds(explain(names)) == ["hit", "bypass"]
     finally:
         signals.post_init.disconnect(count_tags, Product)
     assert counts == [1, 2]

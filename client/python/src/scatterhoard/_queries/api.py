@@ -68,7 +68,8 @@ class Queries:
         self._core.changed(map(TableName.of, tables))
 
     def explain(self, call: Callable[[], object]) -> Explanation:
-        """Calls a function, and returns the outcome of each cached query in it, with the reason of each bypass."""
+        """Calls a function, and returns the outcome of each query of `fetch` and of attached engines in it, with the
+        reason of each bypass."""
         return explain(call)
 
     def stats(self) -> QueryStats:

@@ -6,11 +6,15 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
+from .._statements import reads_rows
+
 log = logging.getLogger("scatterhoard")
 
 # Further reasons are counted together. They can contain the names of any number of tables.
 REASONS_COUNT_MAX = 1000
 SHOWN_SQL_MAX = 200
+
+NOT_ASKED = "it does not ask for the cache"
 
 
 class Uncached(Exception):
@@ -53,13 +57,14 @@ class Outcome:
 
 @dataclass(frozen=True, repr=False)
 class Explanation:
-    """The outcomes of the statements that have asked for the cache, in their order. Print it to read them."""
+    """The outcomes of all queries of a call in their order, also of those that did not ask for the cache. Print it to
+    read them."""
 
     outcomes: Sequence[Outcome]
 
     @property
     def is_cached(self) -> bool:
-        """True if there were statements, and none was a bypass."""
+        """True if there were queries, and none was a bypass."""
         return bool(self.outcomes) and not self.reasons
 
     @property
@@ -67,7 +72,7 @@ class Explanation:
         return [it.reason for it in self.outcomes if it.reason]
 
     def __repr__(self) -> str:
-        return "\n".join(map(str, self.outcomes)) or "not cached: no statement has asked for the cache"
+        return "\n".join(map(str, self.outcomes)) or "not cached: there was no query"
 
 
 _explained = ContextVar[list[Outcome] | None]("explained", default=None)
@@ -81,6 +86,17 @@ def explain(call: Callable[[], object]) -> Explanation:
     finally:
         _explained.reset(restore)
     return Explanation(outcomes)
+
+
+def explain_unasked(sql: object) -> None:
+    """Adds a statement that does not ask for the cache to a running `explain`. Statistics and the log omit it."""
+    if (outcomes := _explained.get()) is None or not (isinstance(sql, str) and reads_rows(sql)):
+        return
+    if outcomes and not outcomes[-1].sql:
+        # A queryset has reported its own reason before it had a statement.
+        outcomes[-1] = replace(outcomes[-1], sql=sql)
+    else:
+        outcomes.append(Outcome(sql, "bypass", NOT_ASKED))
 
 
 def printable(text: str) -> str:

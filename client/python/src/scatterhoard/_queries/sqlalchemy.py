@@ -10,6 +10,7 @@ from sqlalchemy import event
 from sqlalchemy.engine import Connection, Engine
 
 from .core import Core, unsupported
+from .reports import explain_unasked
 from .sessions import session_of
 
 OPTION = "cached"
@@ -54,6 +55,8 @@ class Adapter:
     def _execute(self, execute: Callable[[], None], cursor: Any, sql: str, params: Any, context: Any) -> None:
         # A write runs the queries for its defaults in its own context.
         is_wanted = context and context.execution_options.get(OPTION) and not (context.is_crud or context.executemany)
+        if not is_wanted:
+            explain_unasked(sql)
         if (session := context and session_of(context.root_connection.connection.dbapi_connection)) is None:
             if is_wanted:
                 self.core.reports.bypassed(sql, unsupported(self._database))

@@ -63,8 +63,8 @@ def fetch(sql: str, params: Params = None, *, using: str = DEFAULT_DB_ALIAS) -> 
 
 
 def explain(query: "QuerySet[Any, Any] | RawQuerySet[Any] | Manager[Any] | Callable[[], object]") -> Explanation:
-    """Runs a queryset as `cached` does, or calls a function. Returns the outcome of each cached query in it, with the
-    reason of each bypass."""
+    """Runs a queryset as `cached` does, or calls a function. Returns the outcome of each query in it, with the reason
+    of each bypass."""
     if isinstance(query, QuerySet | RawQuerySet | Manager):
         return reports.explain(lambda: list(cached(query)))
     return reports.explain(query)

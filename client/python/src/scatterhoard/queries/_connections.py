@@ -10,6 +10,7 @@ from .._django.schemas import tenant_of
 from .._observers import Observer, observe
 from .._queries.core import unsupported
 from .._queries.drivers import ServedCursor
+from .._queries.reports import explain_unasked
 from .._queries.sessions import Session, session_of
 from ._querysets import wants_cache
 from ._site import site
@@ -38,6 +39,7 @@ class QueryObserver(Observer):
 
     def read(self, wrapper: Any, sql: Any, params: Any, execute: Callable[[], object]) -> ServedCursor | None:
         if not (wants_cache() and (core := site().core)):
+            explain_unasked(self.session.text_of(sql) if self.session else sql)
             return None
         if self.session is None:
             core.reports.bypassed(str(sql), unsupported(self.connection.display_name))
