@@ -644,6 +644,16 @@ def test_explain_lists_the_count_of_a_page_and_lazy_loads(queries, engine):
     assert "not cached: it does not ask for the cache\n  SELECT count(*)" in str(found)
 
 
+def test_a_flush_of_a_cached_object_keeps_the_commit_of_another_program(engine, database):
+    products = sa.select(Product).execution_options(cached=True)
+    with orm.Session(engine) as session:
+        session.scalars(products).one()
+    database.execute("UPDATE products SET price = 7")
+    with orm.Session(engine) as session, session.begin():
+        session.scalars(products).one().name = "coffee"
+    assert database.execute("SELECT name, price FROM products") == [("coffee", 7)]
+
+
 def test_a_transaction_sees_its_own_writes_and_others_only_after_its_commit(queries, engine):
     with orm.Session(engine) as session, orm.Session(engine) as other:
         assert names(session) == ["tea"]

@@ -10,11 +10,14 @@ import os
 import pickle
 import weakref
 
+import django
 import project
 import pytest
-from asgiref.sync import sync_to_async
+from asgiref.sync import async_to_sync, sync_to_async
+from asgiref.testing import ApplicationCommunicator
 from django.core.cache import caches
 from django.core.exceptions import ImproperlyConfigured
+from django.core.handlers.asgi import ASGIHandler
 from django.core.management import CommandError, call_command
 from django.db import DataError, connection, connections, transaction
 from django.db.backends.postgresql.psycopg_any import DateTimeTZRange, is_psycopg3, sql
@@ -27,10 +30,11 @@ from django.test import AsyncClient, Client, override_settings
 from django.test.utils import CaptureQueriesContext
 from django.urls import clear_url_caches, path
 from django.utils import timezone
+from django.views.generic import UpdateView
 from loads import in_thread
 from query_sites import OPTIONS, Clock, Database, kinds
 from servers import PATIENCE, PORT
-from shop.models import Book, Product, Shop, Tag, Visit
+from shop.models import Book, Label, Product, Shop, Tag, Visit
 
 from scatterhoard import Cache
 from scatterhoard.queries import cached, changed, explain, fetch, stats
@@ -491,6 +495,126 @@ def test_migrate_warns_if_only_an_administrator_can_repair_dumps(postgres, monke
 def test_a_bad_setting_is_named(setting, message):
     with override_settings(SCATTERHOARD_QUERIES=setting), pytest.raises(ImproperlyConfigured, match=message):
         site()
+
+
+# Saving cached instances
+
+
+def refreshed_from_cache():
+    if django.VERSION < (5, 1):
+        pytest.skip("it has no from_queryset")
+    (product := Product.objects.get()).refresh_from_db(from_queryset=cached(Product.objects))
+    return product
+
+
+CACHED_INSTANCES = {
+    "get": lambda: cached(Product.objects).get(),
+    "async": lambda: async_to_sync(cached(Product.objects).aget)(),
+    "only": lambda: cached(Product.objects).only("name", "price").get(),
+    "raw": lambda: cached(Product.objects.raw("SELECT * FROM shop_product"))[0],
+    "joined": lambda: cached(Product.objects.select_related("shop")).get().shop,
+    "prefetched": lambda: cached(Product.objects.prefetch_related("tags")).get().tags.all()[0],
+    "cached prefetch": lambda: Product.objects.prefetch_related(Prefetch("tags", cached(Tag.objects), "on"))[0].on[0],
+    "pickled": lambda: pickle.loads(pickle.dumps(cached(Product.objects).get())),
+    "copied": lambda: copy.copy(cached(Product.objects).get()),
+    "own methods": lambda: cached(Label.objects).get(),
+    "refreshed": refreshed_from_cache,
+}
+
+
+@pytest.mark.parametrize("read", CACHED_INSTANCES)
+def test_a_task_cannot_save_all_fields_of_a_cached_instance(database, read):
+    CACHED_INSTANCES[read]()
+    database.execute("UPDATE shop_product SET price = 7")
+    instance = CACHED_INSTANCES[read]()
+    instance.name = "coffee"
+    instance.save(update_fields=["name"])
+    instance.refresh_from_db(fields=["name"])
+    for save in instance.save, async_to_sync(instance.asave):
+        with pytest.raises(ValueError, match=f"this {type(instance).__name__} is from a cached queryset"):
+            save()
+    instance.refresh_from_db()
+    instance.save()
+    assert (instance.name, Product.objects.get().price, instance.save.alters_data) == ("coffee", 7, True)
+
+
+def test_a_test_without_a_cluster_cannot_save_a_cached_instance_either():
+    without = override_settings(CACHES={"default": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"}})
+    with without, pytest.raises(ValueError, match="update_fields"):
+        cached(Product.objects).get().save()
+
+
+def test_copies_and_the_instances_of_uncached_reads_can_be_saved(tea):
+    def load_shop(instance, **_):
+        instance.first_shop = Shop.objects.get()
+
+    products = cached(Product.objects)
+    signals.post_init.connect(load_shop, Product)
+    try:
+        product = products.get()
+    finally:
+        signals.post_init.disconnect(load_shop, Product)
+    with transaction.atomic():
+        uncached = [product.shop, product.first_shop, cached(tea.shop.product_set).get().shop, *products.iterator()]
+        uncached += products.select_for_update().get(), products.get_or_create()[0], products.update_or_create()[0]
+        for instance in uncached:
+            instance.save()
+    product.pk = None
+    product.save()
+    product.save()
+    assert products.count() == 2
+
+
+class Rename(UpdateView):
+    queryset = cached(Product.objects.all())
+    fields = ("name",)
+    success_url = "/"
+
+    def render_to_response(self, context):
+        return HttpResponse(context["object"].name)
+
+
+def post_by_asgi(url, body):
+    async def post():
+        headers = [(b"content-type", b"application/x-www-form-urlencoded")]
+        server = ApplicationCommunicator(ASGIHandler(), dict(type="http", method="POST", path=url, headers=headers))
+        await server.send_input({"type": "http.request", "body": body.encode()})
+        start = await server.receive_output(PATIENCE)
+        await server.wait(PATIENCE)
+        return start["status"]
+
+    return asyncio.run(post())
+
+
+def post_by_wsgi(url, body):
+    return Client().post(url, body, "application/x-www-form-urlencoded").status_code
+
+
+@pytest.fixture
+def routes(monkeypatch):
+    patterns = [path("rename/<pk>", Rename.as_view()), path("search", lambda _: HttpResponse(names()))]
+    monkeypatch.setattr(project, "urlpatterns", patterns)
+    with override_settings(ROOT_URLCONF="project"):
+        yield
+    clear_url_caches()
+
+
+@pytest.mark.parametrize("post", [post_by_wsgi, post_by_asgi])
+@pytest.mark.parametrize("is_atomic", [False, True])
+def test_a_generic_view_keeps_the_commit_of_another_program(database, tea, routes, monkeypatch, post, is_atomic):
+    monkeypatch.setitem(connection.settings_dict, "ATOMIC_REQUESTS", is_atomic)
+    assert twice(lambda: Client().get(f"/rename/{tea.pk}").content) == (b"tea", ["hit"])
+    database.execute("UPDATE shop_product SET price = 7")
+    assert post(f"/rename/{tea.pk}", "name=coffee") == 302
+    assert Product.objects.values_list("name", "price").get() == ("coffee", 7)
+    with pytest.raises(ValueError, match="update_fields"):
+        cached(Product.objects).get().save()
+
+
+def test_a_post_still_hits_but_sees_each_commit(database, routes):
+    assert twice(lambda: Client().post("/search").content) == (b"tea", ["hit"])
+    database.execute("UPDATE shop_product SET name = 'coffee'")
+    assert [Client().get("/search").content, Client().post("/search").content] == [b"tea", b"coffee"]
 
 
 # Loaders in transactions

@@ -94,6 +94,7 @@ class Call:
     template: int
     """The hash of the SQL without its values."""
     may_hold_locks: bool
+    must_check: bool
     result: Result | None = None
     """Set once the statement has run."""
 
@@ -123,12 +124,21 @@ class Reader:
         self._pauses = Memo[tuple[type[Uncached], str]]()
 
     def read(
-        self, session: Session, cursor: Any, sql: Any, params: Any, execute: Callable[[], object], tenant: object = None
+        self,
+        session: Session,
+        cursor: Any,
+        sql: Any,
+        params: Any,
+        execute: Callable[[], object],
+        *,
+        tenant: object = None,
+        must_check: bool = False,
     ) -> ServedCursor | None:
         """Returns a cursor with the rows, or None if the caller must execute the statement as usual. `execute` runs it
-        on `cursor`. Raises only the errors of the statement, and that of a lost connection."""
+        on `cursor`. With `must_check`, it trusts no earlier check, so the rows are as current as without a cache.
+        Raises only the errors of the statement, and that of a lost connection."""
         text = sql if isinstance(sql, str) else repr(sql)
-        call = Call(session, cursor, execute, tenant, boottime(), hash(text), session.status() != IDLE)
+        call = Call(session, cursor, execute, tenant, boottime(), hash(text), session.status() != IDLE, must_check)
         try:
             result = self._read(call, sql, params)
         except Uncached as reason:
@@ -190,7 +200,7 @@ class Reader:
 
     def _trusted_checks(self, call: Call, scope: Scope, tables: list[Table]) -> list[Check]:
         checks = {}
-        for name, _, bell in tables:
+        for name, _, bell in [] if call.must_check else tables:
             if (check := self._checks.get((scope, name), call.started_at)) and check.bell == bell:
                 checks[name] = check
         if len(checks) < len(tables):

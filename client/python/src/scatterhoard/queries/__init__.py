@@ -44,6 +44,9 @@ def cached(queryset: Any) -> Any:
 
     A result contains each commit that ended `max_staleness` before the call, whoever wrote it, and the commits of
     Django at once. Where that cannot be proven, the query reads the database. No error of the cache reaches it.
+
+    Its instances raise `ValueError` in `save()` without `update_fields`. The exception is a request other than GET and
+    HEAD: there a result contains all earlier commits, so generic views and serializers can save it.
     """
     if isinstance(queryset, Manager):
         queryset = queryset.all()

@@ -12,6 +12,7 @@ from .._queries.core import unsupported
 from .._queries.drivers import ServedCursor
 from .._queries.reports import explain_unasked
 from .._queries.sessions import Session, session_of
+from ._instances import request
 from ._querysets import wants_cache
 from ._site import site
 
@@ -45,8 +46,11 @@ class QueryObserver(Observer):
             core.reports.bypassed(str(sql), unsupported(self.connection.display_name))
             return None
         self.connection.validate_no_broken_transaction()
+        tenant = tenant_of(self.connection)
         with self.connection.wrap_database_errors:
-            return core.reader.read(self.session, wrapper.cursor, sql, params, execute, tenant_of(self.connection))
+            return core.reader.read(
+                self.session, wrapper.cursor, sql, params, execute, tenant=tenant, must_check=request.changes_data
+            )
 
     def after(self) -> None:
         if self.session and (core := site().core):

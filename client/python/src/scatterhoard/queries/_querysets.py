@@ -17,30 +17,28 @@ T = TypeVar("T")
 
 # Programs can create any number of classes.
 CLASSES_COUNT_MAX = 1024
-# The statements inside these have not asked for the cache: those of a model or signal while an instance is created, and
-# those of a backend while it opens a connection or selects a tenant.
-FOREIGN_FUNCTIONS = "from_db", "_cursor"
+# The statements inside it have not asked for the cache: a backend opens a connection there, or selects a tenant.
+FOREIGN_FUNCTION = "_cursor"
 # These leave `_for_write` set on their queryset, whose reads would then bypass the cache for ever.
 WRITING_METHODS = "create", "get_or_create", "update_or_create", "update", "bulk_create", "bulk_update"
 
-_is_reading = ContextVar("is_reading", default=False)
+is_reading = ContextVar("is_reading", default=False)
 
 
 def reading(read: Callable[..., T], *args: Any, **kwargs: Any) -> T:
     """Lets the statements of a call use the cache."""
     if (current := site()).core is None:
         current.report_absence()
-        return read(*args, **kwargs)
-    restore = _is_reading.set(True)
+    restore = is_reading.set(True)
     try:
         return read(*args, **kwargs)
     finally:
-        _is_reading.reset(restore)
+        is_reading.reset(restore)
 
 
 def wants_cache() -> bool:
-    frame: FrameType | None = sys._getframe(1) if _is_reading.get() else None
-    while frame and frame.f_code.co_name not in FOREIGN_FUNCTIONS:
+    frame: FrameType | None = sys._getframe(1) if is_reading.get() else None
+    while frame and frame.f_code.co_name != FOREIGN_FUNCTION:
         if frame.f_code is reading.__code__:
             return True
         frame = frame.f_back

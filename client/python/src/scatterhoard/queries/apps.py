@@ -13,7 +13,11 @@ from django.db.models.signals import post_migrate
 from .._queries.installation import InstallFailed
 from ._connections import on_connect
 from ._installation import MISSING, install, installer
+from ._instances import guard_instances
 from ._site import APP, SETTING, site
+
+# `ready` would run after the models are defined.
+guard_instances()
 
 
 class QueriesConfig(AppConfig):

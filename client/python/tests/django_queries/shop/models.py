@@ -45,3 +45,18 @@ class Visit(models.Model):
     """It is not watched."""
 
     product = models.ForeignKey(Product, models.CASCADE)
+
+
+class Label(Tag):
+    """It replaces methods as packages do, without `super`."""
+
+    save = Tag.save
+
+    class Meta:
+        proxy = True
+
+    @classmethod
+    def from_db(cls, db, field_names, values):
+        instance = cls(*values)
+        instance._state.adding, instance._state.db = False, db
+        return instance
