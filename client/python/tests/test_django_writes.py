@@ -433,19 +433,18 @@ def test_qualified_writes_reach_the_table_of_their_tenant(node, name, postgres, 
     assert written(writes, post)["likes"] == 2
 
 
-def test_a_queue_that_is_named_after_a_schema_serves_it(node, postgres, alias, post, sql, tmp_path, caplog):
+def test_only_the_option_names_the_schema_of_a_queue(node, postgres, alias, post, sql, tmp_path):
     def connect(queue, **options):
         return Writes(node.url(2), queue, using=alias, timeout=PATIENCE, **options)
 
     sql("SET search_path = acme, public")
-    for refused in connect("default"), connect("acme2"), connect("likes_acme", schema="other"):
+    for refused in connect("acme"), connect("likes_acme"), connect("likes_acme", schema="other"):
         with pytest.raises(ValueError, match="in the schema 'acme'"):
             refused.add(post, "likes")
     with working(postgres, [node.url(2)], "likes_acme", ["blog_post"], tmp_path, offset=1, flags=["--schema=acme"]):
-        (writes := connect("likes_acme")).add(post, "likes")
+        (writes := connect("likes_acme", schema="acme")).add(post, "likes")
         assert written(writes, post)["likes"] == writes.load(post)["likes"] == 1
     assert sql(f'SELECT "LikeCount" FROM public.blog_post WHERE id = {post.pk}') == [(0,)]
-    assert caplog.text.count("--schema for 'acme'") == 1
 
 
 def test_a_backend_that_sets_the_path_with_each_cursor_is_followed(unwritten, alias, post, sql, monkeypatch):

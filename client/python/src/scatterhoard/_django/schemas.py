@@ -4,7 +4,6 @@ They differ if the application changes PostgreSQL's search path, as for a schema
 table once, and again after a statement that may have changed the path.
 """
 
-import functools
 import re
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -14,7 +13,6 @@ from django.db import InterfaceError, OperationalError
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from .._connection.cluster import log
 from .._statements import effect_of
 from .sql import RECEIPTS, query
 
@@ -50,7 +48,6 @@ _last_answers: dict[object, Schemas] = {}
 class Naming:
     """The options of `Writes` for schemas."""
 
-    queue: str
     schema: str | None
     qualifies: bool
 
@@ -78,29 +75,11 @@ class Naming:
             return f"{current}.{table}"
         if current and is_unique:
             return table
-        if current and not self.schema and _is_named_after(self.queue, current):
-            _warn_of_assumed_schema(self.queue, current)
-            return table
         raise ValueError(
             f"with the current search path, {table} is {f'in the schema {current!r}' if current else 'not found'}, but "
             "the worker could change the table of another schema. Give Writes qualify=True, and the worker --table "
             f"SCHEMA.{table}; or, if the worker has --schema, give Writes the same `schema`"
         )
-
-
-def _is_named_after(queue: str, schema: str) -> bool:
-    """A worker does not publish its schema, so this is the only sign of a queue per tenant in a program for 0.1.4."""
-    return queue != "default" and bool(re.search(rf"(?<![^\W_]){re.escape(schema)}(?![^\W_])", queue))
-
-
-@functools.lru_cache(TABLES_COUNT_MAX)
-def _warn_of_assumed_schema(queue: str, schema: str) -> None:
-    log.warning(
-        "queue %r: unless its worker has --schema for %r, it changes the tables of another schema; confirm this "
-        "with the option `schema` of Writes",
-        queue,
-        schema,
-    )
 
 
 def receipts_table(connection: BaseDatabaseWrapper) -> str:

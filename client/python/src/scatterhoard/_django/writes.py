@@ -73,7 +73,7 @@ class _Client:
         self._is_robust = robust
         if not isinstance(schema, str | None):
             raise TypeError(f"schema must be the name of a schema, not {schema!r}")
-        self._naming = Naming(queue, schema, _flag("qualify", qualify))
+        self._naming = Naming(schema, _flag("qualify", qualify))
         self._identity = frozenset((it.label, it.database) for it in self._writes._route.addresses), queue
         if settings.configured and using in settings.DATABASES:
             self._databases().add(settings.DATABASES[using])
@@ -174,8 +174,7 @@ class Writes(_Client, Operations[Target, None]):
     Instances do not change, and no signal is sent. `auto_now` applies only to new rows, and `on_delete` never.
 
     A call is refused if the application has changed the search path, and the worker could find another table. With
-    `qualify`, it names the schema of such a table instead. `schema` states the `--schema` of the worker. Without
-    both, a queue that is named after a schema serves that schema, with a warning.
+    `qualify`, it names the schema of such a table instead. `schema` states the `--schema` of the worker.
 
     In tests, sending is refused unless the worker writes to the test database. The URL `memory://` needs no worker:
     each call changes the database `using` at once, in the transaction of the caller.
