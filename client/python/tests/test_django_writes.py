@@ -15,6 +15,7 @@ from blog_models import Author, Daily, Draft, Hourly, Offer, Post, Video
 from databases import Sqlite, working
 from django.core.exceptions import SynchronousOnlyOperation
 from django.db import Error, connections, transaction
+from django.db.backends.signals import connection_created
 from django.db.models import F
 from django.test import override_settings
 from django.test.utils import CaptureQueriesContext, setup_test_environment, teardown_test_environment
@@ -24,6 +25,7 @@ from servers import PATIENCE, PORT
 from test_writes import NOON, example
 
 from scatterhoard import NotDone, Refused
+from scatterhoard._django import schemas as django_schemas
 from scatterhoard._django import worker as django_worker
 from scatterhoard._django.worker import databases_of
 from scatterhoard._django.writes import _warn_of_uncommitted
@@ -469,3 +471,76 @@ def test_requests_on_one_connection_look_a_table_up_once(unwritten, alias, post)
                 post.save()
                 unwritten.add(Post.objects.using(alias).get(pk=post.pk), "likes")
     query.assert_not_called()
+
+
+@pytest.fixture(params=[False, True], ids=["new connections", "pool"])
+def next_request(request, alias, sql, monkeypatch):
+    """Ends the connection as a request does. A pool then returns the same one."""
+    connections[alias].close()
+    if request.param:
+        monkeypatch.setitem(connections[alias].settings_dict["OPTIONS"], "pool", {"min_size": 1, "max_size": 1})
+    yield connections[alias].close
+    connections[alias].close()
+    connections[alias].close_pool()
+    connections[alias].settings_dict["OPTIONS"].pop("pool", None)
+
+
+def test_requests_without_tenants_never_look_a_table_up(unwritten, alias, post, sql, next_request):
+    with mock.patch("scatterhoard._django.schemas.query") as query:
+        for block in contextlib.nullcontext(), transaction.atomic(alias):
+            with block:
+                sql("SET statement_timeout = '1min'")
+                sql("SELECT 1")
+                sql("SELECT set_config('app.user', '17', true), pg_advisory_xact_lock(1)")
+                unwritten.add(Post.objects.using(alias).get(pk=post.pk), "likes")
+            next_request()
+        assert unwritten.load(post)["likes"] == 2
+    query.assert_not_called()
+
+
+def test_a_function_that_keeps_the_path_costs_no_look_up_in_later_requests(unwritten, post, sql, next_request):
+    sql("SELECT version()")
+    unwritten.add(post, "likes")
+    next_request()
+    with mock.patch("scatterhoard._django.schemas.query") as query:
+        sql("SELECT 1")
+        unwritten.add(post, "likes")
+    query.assert_not_called()
+
+
+@pytest.mark.parametrize("change", ["SET search_path = acme", "SELECT pg_sleep(0), acme.enter()", "callproc"])
+def test_the_first_change_of_a_path_is_noticed_and_stays_in_a_pool(unwritten, alias, post, sql, next_request, change):
+    if change == "callproc":
+        connections[alias].cursor().callproc("set_config", ["search_path", "acme", False])
+    else:
+        sql(change)
+    for _ in range(2):
+        has_tenant = sql("SHOW search_path") == [("acme",)]
+        with pytest.raises(ValueError, match="acme") if has_tenant else contextlib.nullcontext():
+            unwritten.add(post, "likes")
+        next_request()
+
+
+def test_a_path_is_noticed_that_was_set_before_the_queue_existed(node, name, alias, post, sql, monkeypatch):
+    def request():
+        with contextlib.closing(connections[alias]), pytest.raises(ValueError, match="acme"):
+            sql("SET search_path = acme")
+            Writes(node.url(2), name, using=alias, timeout=PATIENCE).add(post, "likes")
+
+    for module in "schemas", "writes":
+        monkeypatch.setattr(f"scatterhoard._django.{module}.watched_aliases", set())
+    in_thread(request).result()
+
+
+def test_a_path_is_noticed_that_an_earlier_receiver_sets(unwritten, alias, post, sql):
+    def select_tenant(**_):
+        sql("SET search_path = acme")
+
+    def request():
+        with contextlib.closing(connections[alias]), pytest.raises(ValueError, match="acme"):
+            unwritten.load(post)
+
+    with mock.patch.object(connection_created, "receivers", []):
+        connection_created.connect(select_tenant)
+        django_schemas.watch_new_connections()
+        in_thread(request).result()

@@ -23,7 +23,7 @@ from .._writes.operations import Operation, Operations, Write, encode
 from .._writes.queue import Queue
 from .fields import as_selected, from_column
 from .rows import ModelRow, encode_for_model, model_row, table_row, tables_of
-from .schemas import Naming, receipts_table, watched_aliases
+from .schemas import Naming, watched_aliases
 from .sql import select, write_directly
 from .worker import Databases, databases_of
 
@@ -121,7 +121,7 @@ class _Client:
         receipts = None
         if not self._writes._is_memory:
             self._databases().check_load(connection)
-            receipts = receipts_table(connection)
+            receipts = self._naming.name_of_receipts(connection)
         values = {}
         for owner in tables_of(row._model):
             part, fields = table_row(row, owner, connection), owner._meta.local_concrete_fields
