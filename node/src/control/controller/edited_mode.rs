@@ -21,8 +21,10 @@ pub(crate) fn wanted_at_start(core: &ControlContext) -> Option<PersistenceMode> 
     }
     let is_edited = match core.shared.users.earlier_settings() {
         Some(earlier) => {
+            // A single node has saved snapshots in its default folder.
+            let is_raised = map.members.len() == 1 && wanted > stored.mode;
             own.fsync.is_some() && earlier.fsync != own.fsync
-                || earlier.lacks_folder && !stored.is_on()
+                || earlier.lacks_folder && (!stored.is_on() || is_raised)
         }
         // Without a record, the settings may be older than a command, or than those of other nodes.
         None => own.raises_mode_of(&map),
