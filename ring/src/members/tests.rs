@@ -82,7 +82,8 @@ fn a_new_or_resumed_leader_first_waits_for_contacts() {
 
 #[test]
 fn only_a_group_with_a_majority_is_handed_over() {
-    let map = cluster_map(3, 1);
+    let mut map = cluster_map(3, 1);
+    apply_change(&mut map, set_placement(partition(0), &[1, 2, 3], None));
     for (voters_count, reached_count, expected) in [(1, 0, true), (2, 1, true), (3, 0, false)] {
         let (group, generation) = (partition(0), Generation::new(1));
         let leaver = Leaver {
