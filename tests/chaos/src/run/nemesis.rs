@@ -21,7 +21,7 @@ use crate::filler;
 use crate::job_order::JobOrder;
 use crate::monitor::Monitor;
 use crate::net::switch::PacketStats;
-use crate::persistence::{Crash, Saves};
+use crate::persistence::{Crash, Mode, Saves};
 use crate::plan::{EXPIRE_AFTER_MS, FaultPlan};
 use crate::resp::Connection;
 use crate::run_result::{self, Leadership};
@@ -191,7 +191,7 @@ impl<'a, 'b> Nemesis<'a, 'b> {
         self.repair_all();
         self.await_recovery(&mut progress);
         if self.log.fault_counts.contains_key(&FaultKind::KillAll)
-            && self.permitted_loss().is_some()
+            && self.syncs_later()
             && self.log.complaints.is_empty()
         {
             self.stop_all(&mut progress);
@@ -529,6 +529,11 @@ impl<'a, 'b> Nemesis<'a, 'b> {
             thread::sleep(TICK);
         }
         self.await_writes("all faults have ended");
+    }
+
+    /// Returns true if files can lack acknowledged writes after a power cut. A node cannot tell that from a kill.
+    fn syncs_later(&self) -> bool {
+        self.options.mode.is_some_and(|it| it != Mode::Always)
     }
 
     /// The loss that the mode permits if a majority has just been killed.

@@ -25,7 +25,7 @@ impl Nemesis<'_, '_> {
         let count = self.options.nodes_count;
         let dead = self.options.slow_node.unwrap_or(self.options.seed as usize % count + 1);
         let (restarted, from) = (dead % count + 1, self.now_ms());
-        let stop = if self.permitted_loss().is_some() { Action::Terminate } else { Action::Kill };
+        let stop = if self.syncs_later() { Action::Terminate } else { Action::Kill };
         self.complete([
             Action::Kill(dead),
             stop(restarted),
