@@ -32,7 +32,8 @@ def names():
 def run(node, name, tmp_path):
     def run(script, *apps):
         command = [sys.executable, "-c", f"{SITE}\nNAME = {name!r}\n{script}", tmp_path / "db", node.url(), *apps]
-        subprocess.run(command, env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}, check=True, timeout=PATIENCE)
+        variables = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
+        subprocess.run(command, env=variables, check=True, timeout=PATIENCE)
 
     return run
 
