@@ -19,6 +19,7 @@ mod relay;
 mod schema;
 mod sqlite;
 mod stamp;
+mod syntax;
 mod template;
 
 use std::io::{self, Write as _};
@@ -29,12 +30,13 @@ use futures_util::future::OptionFuture;
 use tokio::time::{Instant, sleep};
 
 use self::database::Database;
-use self::dialect::{Dialect, Names, join};
+use self::dialect::{Dialect, Installation, OldForm};
 pub(crate) use self::file::File;
 pub(crate) use self::health::Health;
 use self::health::LAG_MAX;
-use self::postgres::install::OldForm;
+use self::postgres::syntax::Postgres;
 pub(crate) use self::relay::Relay;
+use self::syntax::{Names, join};
 use crate::args::{OutboxArgs, OutboxCommand};
 use crate::{connect_cluster, http, serve, stop_signal};
 
@@ -57,18 +59,7 @@ pub(crate) async fn execute(command: OutboxCommand) -> Result<()> {
         OutboxCommand::Status(outbox) => status(outbox).await,
         OutboxCommand::Reset(outbox) => reset(outbox).await,
         OutboxCommand::Uninstall { outbox, print: true, .. } => print_uninstall(outbox).await,
-        OutboxCommand::Uninstall { outbox, force, print: false } => {
-            let (file, database) = open(&outbox).await?;
-            let name = file.name.clone();
-            database.drop_triggers().await?;
-            if !force && database.is_installed().await? {
-                drain(file, &database, outbox).await.context(
-                    "the triggers are dropped, but entries remain; repeat this with a relay, --nodes or --force",
-                )?;
-            }
-            database.drop_tables().await?;
-            output(&format!("outbox {name} is uninstalled"))
-        }
+        OutboxCommand::Uninstall { outbox, force, print: false } => uninstall(outbox, force).await,
     }
 }
 
@@ -103,32 +94,45 @@ fn upgrade_resets(file: &File) -> impl Iterator<Item = String> {
 
 async fn install(args: OutboxArgs, old: OldForm) -> Result<()> {
     let (file, database) = open(&args).await?;
+    let dialect = database.names.dialect;
     let tables = database.tables(&file).await?;
     let mut lines = database.examples(&tables).await;
-    if old == OldForm::Upgrade && database.has_old_form().await? {
+    if old == OldForm::Upgrade && dialect.has_old_form(&database).await? {
         lines.extend(upgrade_resets(&file));
     }
     output(&printable(&lines))?;
-    let result = match database.names.dialect {
-        Dialect::MySql => mysql::install::install(&database, &file, &tables).await,
-        Dialect::Postgres => {
-            database
-                .migrate(&postgres::install::transactions(&database, &file, &tables, old).await?)
-                .await
-        }
-        Dialect::Sqlite => {
-            database.migrate(&[sqlite::repair(&database, &file, &tables).await?]).await
-        }
-    };
-    warn(&database.warnings().await.unwrap_or_default());
+    let result =
+        dialect.install(&database, &Installation { file: &file, tables: &tables, old }).await;
+    warn(&dialect.warnings(&database).await.unwrap_or_default());
     database.explain(result).await.context("cannot install the outbox")?;
     let found = database.inspect(&file).await?;
     warn(&found.warnings);
     let problems = [found.access, found.problems].concat();
     ensure!(problems.is_empty(), "the outbox does not work: {}", printable(&problems));
-    let mut lines = database.notes().await?;
+    let mut lines = notes(&database).await?;
     lines.push(format!("outbox {} is installed in {}", file.name, database.names.entries));
     output(&printable(&lines))
+}
+
+async fn notes(database: &Database) -> Result<Vec<String>> {
+    let notes = database.names.dialect.notes(database).await?;
+    Ok(notes.iter().map(|it| format!("caution: {it}")).collect())
+}
+
+async fn uninstall(args: OutboxArgs, force: bool) -> Result<()> {
+    let (file, database) = open(&args).await?;
+    let dialect = database.names.dialect;
+    let name = file.name.clone();
+    dialect.drop_triggers(&database).await.context("cannot drop the triggers")?;
+    if !force && database.is_installed().await? {
+        drain(file, &database, args).await.context(
+            "the triggers are dropped, but entries remain; repeat this with a relay, --nodes or --force",
+        )?;
+    }
+    // It also drops triggers that were installed again meanwhile: without the tables, they would make writes fail.
+    let script = dialect.uninstall_script(&database, &[]).await?;
+    dialect.migrate(&database, &script).await.context("cannot drop the outbox")?;
+    output(&format!("outbox {name} is uninstalled"))
 }
 
 /// The names for printed SQL without a database.
@@ -137,11 +141,11 @@ fn unchecked_names(args: &OutboxArgs, file: &File) -> Names {
     eprintln!(
         "without --database, this is for PostgreSQL and the schema {schema}, and no table was checked"
     );
-    Names::new(Dialect::Postgres, schema, &file.name)
+    Names::new(&Postgres, schema, &file.name)
 }
 
-fn output_script(script: &str) -> Result<()> {
-    if script.contains(['\\', '`']) || script.contains(r#"""""#) {
+fn output_script(dialect: &dyn Dialect, script: &str) -> Result<()> {
+    if !dialect.survives_pasting(script) {
         eprintln!(
             "warning: a name has a backslash or quotes, so load this SQL from a file instead of pasting it"
         );
@@ -151,47 +155,43 @@ fn output_script(script: &str) -> Result<()> {
 
 async fn print_install(args: OutboxArgs, old: OldForm) -> Result<()> {
     let file = File::read(&args.file)?;
-    let for_postgres = |names: &Names, tables: &[_]| {
-        if old == OldForm::Upgrade {
-            warn(&upgrade_resets(&file).collect::<Vec<_>>());
-        }
-        postgres::install::printed(names, &file, tables, old)
-    };
+    if old == OldForm::Upgrade {
+        warn(&upgrade_resets(&file).collect::<Vec<_>>());
+    }
     if args.database.database.is_none() {
         let names = unchecked_names(&args, &file);
         let tables: Vec<_> =
             file.rules.iter().map(|rule| postgres::unchecked_table(rule, &names.schema)).collect();
-        return output_script(&for_postgres(&names, &tables));
+        let installation = Installation { file: &file, tables: &tables, old };
+        return output_script(&Postgres, &postgres::install::printed(&names, &installation));
     }
     let database = Database::connect(&args.database, &file.name).await?;
+    let dialect = database.names.dialect;
     let tables = database.tables(&file).await?;
     eprintln!(
         "{}",
-        printable(&[database.examples(&tables).await, database.notes().await?].concat())
+        printable(&[database.examples(&tables).await, notes(&database).await?].concat())
     );
-    match database.names.dialect {
-        Dialect::MySql => output(&mysql::install::printed(&database, &file, &tables).await?),
-        Dialect::Postgres => output_script(&for_postgres(&database.names, &tables)),
-        Dialect::Sqlite => output_script(&sqlite::install(&database, &file, &tables).await?),
-    }
+    let installation = Installation { file: &file, tables: &tables, old };
+    output_script(dialect, &dialect.install_script(&database, &installation).await?)
 }
 
 async fn print_uninstall(args: OutboxArgs) -> Result<()> {
     eprintln!("this discards the remaining entries; afterwards, run `outbox reset` with --nodes");
     if args.database.database.is_none() {
         let names = unchecked_names(&args, &File::read(&args.file)?);
-        return output_script(&postgres::install::uninstall(&names));
+        return output_script(&Postgres, &postgres::install::uninstall(&names));
     }
     let (file, database) = open(&args).await?;
-    let script = database.uninstall_script(&file.rules).await?;
-    if database.names.dialect == Dialect::MySql { output(&script) } else { output_script(&script) }
+    let dialect = database.names.dialect;
+    output_script(dialect, &dialect.uninstall_script(&database, &file.rules).await?)
 }
 
 async fn status(args: OutboxArgs) -> Result<()> {
     let (file, database) = open(&args).await?;
     database.ensure_installed().await?;
     let found = database.inspect(&file).await?;
-    warn(&[found.warnings, database.warnings().await?].concat());
+    warn(&[found.warnings, database.names.dialect.warnings(&database).await?].concat());
     let mut problems = [found.access, found.problems].concat();
     let lag = database.lag().await?;
     let count = database.entries_count().await?;

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use super::database::Database;
-use super::dialect::join;
 use super::entries::{Seen, of_templates};
 use super::file::{File, Rule};
+use super::syntax::join;
 use super::template::{Kind, TemplateId};
 
 /// Above these numbers in a statement or backlog, single entries would delay all others for seconds.

@@ -6,8 +6,11 @@ use anyhow::{Context as _, Result, anyhow};
 use scatterhoard_writes::{PlainKind, PlainSql, Reason, Value};
 use tokio::time::timeout;
 
-use super::dialect::{Dialect, Names};
-use super::{mysql, postgres};
+use super::dialect::Dialect;
+use super::mysql::syntax::MySql;
+use super::postgres::syntax::Postgres;
+use super::sqlite::syntax::Sqlite;
+use super::syntax::Names;
 use crate::args::DatabaseArgs;
 
 /// Longer than a wait for a lock, whose error says more. The next call uses another connection.
@@ -33,16 +36,14 @@ impl Database {
         let sql = limited(CALL_TIMEOUT, PlainSql::connect(url, args.options()))
             .await
             .context("cannot connect to the database")?;
-        let dialect = match sql.kind() {
-            PlainKind::MySql => Dialect::MySql,
-            PlainKind::Postgres => Dialect::Postgres,
-            PlainKind::Sqlite => Dialect::Sqlite,
+        let dialect: &dyn Dialect = match sql.kind() {
+            PlainKind::MySql => &MySql,
+            PlainKind::Postgres => &Postgres,
+            PlainKind::Sqlite => &Sqlite,
         };
-        let names = Names::new(dialect, args.schema.as_deref().unwrap_or_default(), name);
+        let names = Names::new(dialect, "", name);
         let mut database = Self { sql, names, schema: args.schema.clone() };
-        if dialect == Dialect::Postgres && args.schema.is_none() {
-            database.names = Names::new(dialect, &postgres::default_schema(&database).await?, name);
-        }
+        database.names = Names::new(dialect, &dialect.schema(&database).await?, name);
         Ok(database)
     }
 
@@ -69,15 +70,14 @@ impl Database {
         limited(CALL_TIMEOUT, self.sql.try_execute(sql)).await
     }
 
+    pub(super) async fn execute_patiently(&self, sql: &str) -> Result<()> {
+        limited(LOCKS_PATIENCE + CALL_TIMEOUT, self.sql.execute(sql)).await
+    }
+
     /// Executes scripts that may wait for locks, each in its own transaction.
     pub(super) async fn migrate(&self, scripts: &[String]) -> Result<()> {
         for script in scripts {
-            match self.names.dialect {
-                Dialect::MySql => mysql::install::execute(self, script).await?,
-                Dialect::Postgres | Dialect::Sqlite => {
-                    limited(LOCKS_PATIENCE + CALL_TIMEOUT, self.sql.execute(script)).await?;
-                }
-            }
+            self.names.dialect.migrate(self, script).await?;
         }
         Ok(())
     }

@@ -1,267 +1,135 @@
-//! Names, literals and templates as SQL, and the statements that all databases share. Pure.
+//! The differences between the databases. Each has a module with all SQL that only it understands.
 
-use xxhash_rust::xxh3::xxh3_64;
+use std::time::Duration;
 
+use anyhow::Result;
+use async_trait::async_trait;
+
+use super::database::Database;
+use super::entries::Horizon;
 use super::file::{File, Rule};
-use super::schema::TableColumn;
-use super::template::{Column, Format, Template};
-use super::{mysql, postgres, sqlite};
+use super::schema::{Inspection, Table};
+use super::syntax::Syntax;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dialect {
-    MySql,
-    Postgres,
-    Sqlite,
+/// The treatment of an outbox in the form of release 0.1.4, which differs only in PostgreSQL.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OldForm {
+    Keep,
+    Upgrade,
 }
 
-/// The spellings of one database. The defaults are those of standard SQL.
-pub(super) trait Syntax {
-    fn quoted(&self, name: &str) -> String {
-        quoted(name)
-    }
-
-    fn is_same_column(&self, a: &str, b: &str) -> bool {
-        a.eq_ignore_ascii_case(b)
-    }
-
-    /// A text as an expression. Characters that tools for migrations take for parameters or ends of statements become codes.
-    fn literal(&self, text: &str) -> String;
-
-    fn character(&self, it: char) -> String;
-
-    fn concat(&self, terms: &[String]) -> String {
-        terms.join(" || ")
-    }
-
-    /// The text of a column for a key or tag. `own`: its definition, if that is known.
-    fn column(&self, name: &str, format: Format, own: Option<&TableColumn>) -> String;
-
-    /// A point in time as microseconds since an arbitrary start.
-    fn micros(&self, time: &str) -> String;
-
-    fn now(&self) -> &'static str;
-
-    /// A text as UTF-8. A database can hold invalid text, which must not stop the relay.
-    fn bytes(&self, text: &str) -> String;
-
-    /// A query for these rows, each a list of expressions.
-    fn rows(&self, rows: &[String]) -> String {
-        format!("VALUES ({})", rows.join("), ("))
-    }
-
-    /// A condition that a list of expressions equals one of these rows.
-    ///
-    /// `IS TRUE` makes a planner hash the rows. It would join them in a loop if it takes the outbox for empty.
-    fn is_among(&self, list: &str, rows: &[String]) -> String {
-        format!("(({list}) IN ({})) IS TRUE", self.rows(rows))
-    }
-
-    /// Ends an `INSERT` into the table of templates. `assignment`: the change of an existing row.
-    fn on_existing_id(&self, assignment: Option<&str>) -> String;
+/// The program that reads the definition of a table.
+#[derive(Clone, Copy)]
+pub(super) enum Reader {
+    Installer,
+    /// It has no right for the tables of the application.
+    Relay,
 }
 
-pub(super) fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
+/// The input of an installation.
+pub(super) struct Installation<'a> {
+    pub(super) file: &'a File,
+    pub(super) tables: &'a [Table<'a>],
+    pub(super) old: OldForm,
 }
 
-pub(super) fn join(items: impl IntoIterator<Item = impl ToString>, separator: &str) -> String {
-    items.into_iter().map(|it| it.to_string()).collect::<Vec<_>>().join(separator)
-}
-
-/// Returns the terms of a [literal](Syntax::literal), joined by `||`. `is_special`: true for further characters that become
-/// codes; it also gets the one before.
-pub(super) fn coded(syntax: &dyn Syntax, text: &str, is_special: fn(char, char) -> bool) -> String {
-    let mut inner = String::new();
-    let mut previous = ' ';
-    for (at, it) in text.char_indices() {
-        let is_parameter = it == ':'
-            && !(previous.is_alphanumeric() || previous == ':')
-            && text[at + 1..].starts_with(|next: char| next.is_alphanumeric() || next == '_');
-        if is_parameter
-            || is_special(previous, it)
-            || it.is_ascii_control()
-            || r"'\$%?;".contains(it)
-        {
-            inner += &format!("' || {} || '", syntax.character(it));
-        } else {
-            inner.push(it);
-        }
-        previous = it;
-    }
-    format!("'{inner}'").replace(" || ''", "").replace("'' || ", "")
-}
-
-/// A UUID in lower case, with hyphens.
-pub(super) fn hyphenated(syntax: &dyn Syntax, text: &str) -> String {
-    let groups = ["1, 8", "9, 4", "13, 4", "17, 4", "21"];
-    let groups = groups.map(|range| format!("substr(replace({text}, '-', ''), {range})"));
-    format!("lower({})", syntax.concat(&separated(groups, "'-'")))
-}
-
-fn separated(terms: impl IntoIterator<Item = String>, separator: &str) -> Vec<String> {
-    terms.into_iter().flat_map(|it| [separator.to_owned(), it]).skip(1).collect()
-}
-
-impl Dialect {
-    pub(super) fn syntax(self) -> &'static dyn Syntax {
-        match self {
-            Self::MySql => &mysql::syntax::MySql,
-            Self::Postgres => &postgres::syntax::Postgres,
-            Self::Sqlite => &sqlite::syntax::Sqlite,
-        }
+#[async_trait(?Send)]
+pub(super) trait Dialect: Syntax {
+    /// The schema in which the outbox is, or will be installed. Empty if the database has none.
+    async fn schema(&self, _database: &Database) -> Result<String> {
+        Ok(String::new())
     }
 
-    pub(super) fn literal(self, text: &str) -> String {
-        self.syntax().literal(text)
+    async fn is_installed(&self, database: &Database) -> Result<bool>;
+
+    /// A statement that shows an installed outbox to this account, if the server can hide it.
+    async fn visibility_grant(&self, _database: &Database) -> Result<Option<String>> {
+        Ok(None)
     }
 
-    pub(super) fn micros(self, time: &str) -> String {
-        self.syntax().micros(time)
+    async fn has_old_form(&self, _database: &Database) -> Result<bool> {
+        Ok(false)
     }
 
-    /// As [`Self::typed_expression`], for columns of any type.
-    pub(super) fn expression(self, template: &Template, row: &str) -> String {
-        self.typed_expression(template, row, &[])
+    async fn table<'a>(
+        &self,
+        database: &Database,
+        rule: &'a Rule,
+        reader: Reader,
+    ) -> Result<Table<'a>>;
+
+    /// Returns the faults of the triggers of a table, and adds its stamps and warnings.
+    async fn inspect_table<'a>(
+        &self,
+        database: &Database,
+        table: &Table<'a>,
+        found: &mut Inspection<'a>,
+    ) -> Result<Vec<String>>;
+
+    /// A number that grows with each skipped append; `None` if triggers never skip one. Adds the problems of the objects that
+    /// triggers use.
+    async fn skips_count(
+        &self,
+        _database: &Database,
+        _problems: &mut Vec<String>,
+    ) -> Result<Option<i64>> {
+        Ok(None)
     }
 
-    /// The key or tag of a row; NULL if one of its columns is. Tuples are escaped as by `scatterhoard_client::cache::Key`.
-    pub(super) fn typed_expression(
-        self,
-        template: &Template,
-        row: &str,
-        columns: &[TableColumn],
-    ) -> String {
-        let syntax = self.syntax();
-        let text = |column: &Column| {
-            let own = columns.iter().find(|it| syntax.is_same_column(&it.name, &column.name));
-            syntax.column(&format!("{row}.{}", syntax.quoted(&column.name)), column.format, own)
-        };
-        let slash = syntax.character('\\');
-        let after_slash = |it: &str| syntax.concat(&[slash.clone(), it.to_owned()]);
-        let escaped = |column| {
-            let text = text(column);
-            format!(
-                "replace(replace({text}, {slash}, {}), ':', {})",
-                after_slash(&slash),
-                after_slash("':'")
-            )
-        };
-        let mut terms = vec![self.literal(&template.start)];
-        for placeholder in &template.placeholders {
-            match &placeholder.columns[..] {
-                [column] => terms.push(text(column)),
-                tuple => terms.extend(separated(tuple.iter().map(escaped), "':'")),
-            }
-            if !placeholder.suffix.is_empty() {
-                terms.push(self.literal(&placeholder.suffix));
-            }
-        }
-        syntax.concat(&terms)
-    }
-}
+    /// The reasons for which entries are not appended, or not seen. Each names its repair.
+    async fn access_faults(&self, database: &Database) -> Result<Vec<String>>;
 
-/// The objects of one outbox.
-#[derive(Debug)]
-pub(super) struct Names {
-    pub(super) dialect: Dialect,
-    /// Without quotes. Empty except for PostgreSQL.
-    pub(super) schema: String,
-    /// Without quotes: the table of the entries, and the start of the names of functions and triggers.
-    pub(super) base: String,
-    /// The table of the entries, as SQL.
-    pub(super) entries: String,
-    /// The table of the installed and the retired templates, as SQL.
-    pub(super) templates: String,
-    /// The record of the appends that triggers have skipped, as SQL. SQLite has none.
-    pub(super) skips: String,
-}
-
-impl Names {
-    pub(super) fn new(dialect: Dialect, schema: &str, name: &str) -> Self {
-        let qualified = |name: &str| match dialect {
-            Dialect::Postgres => format!("{}.{}", quoted(schema), quoted(name)),
-            Dialect::MySql | Dialect::Sqlite => dialect.syntax().quoted(name),
-        };
-        let base = format!("scatterhoard_outbox_{name}");
-        let templates = qualified(&format!("scatterhoard_templates_{name}"));
-        let skips = qualified(&format!("scatterhoard_skipped_{name}"));
-        Self {
-            dialect,
-            schema: schema.to_owned(),
-            entries: qualified(&base),
-            templates,
-            skips,
-            base,
-        }
+    /// Risks of a working installation.
+    async fn warnings(&self, _database: &Database) -> Result<Vec<String>> {
+        Ok(Vec::new())
     }
 
-    /// The name of `templates` or `skipped`, without schema and quotes.
-    pub(super) fn plain(&self, object: &str) -> String {
-        self.base.replacen("outbox", object, 1)
+    /// Lines about what only the user can judge.
+    async fn notes(&self, database: &Database) -> Result<Vec<String>>;
+
+    /// A text that changes when another server, or an earlier state of this one, takes over. Empty if there is none.
+    async fn timeline(&self, _database: &Database) -> Result<String> {
+        Ok(String::new())
     }
 
-    /// A name that ends with eight hexadecimal digits.
-    pub(super) fn hashed(&self, text: &str) -> String {
-        format!("{}_{:08x}", self.base, xxh3_64(text.as_bytes()) >> 32)
+    /// `None` if deleted entries cost nothing, or open transactions are unknown. `seen`: an id that was in use before this call.
+    async fn horizon(&self, _database: &Database, _seen: i64) -> Result<Option<Horizon>> {
+        Ok(None)
     }
 
-    pub(super) fn append(&self) -> String {
-        format!("INSERT INTO {} (template, name)", self.entries)
+    /// Deletes the entries that meet a condition.
+    async fn delete(&self, database: &Database, condition: &str) -> Result<()> {
+        database.execute(&format!("DELETE FROM {} WHERE {condition}", database.names.entries)).await
     }
 
-    pub(super) fn append_reset(&self, rule: &Rule, condition: &str) -> String {
-        let rows = self.dialect.syntax().rows(&self.reset_rows(rule));
-        format!("{} SELECT * FROM ({rows}) AS entries WHERE {condition};", self.append())
+    /// The pause after a deletion of this duration.
+    fn pause_after(&self, _deletion: Duration) -> Option<Duration> {
+        None
     }
 
-    /// The values of the entries that reset a table.
-    pub(super) fn reset_rows(&self, rule: &Rule) -> Vec<String> {
-        rule.reset
-            .iter()
-            .map(|it| format!("{}, {}", it.id.0, self.dialect.literal(&it.text)))
-            .collect()
+    /// Executes a script that may wait for locks.
+    async fn migrate(&self, database: &Database, script: &str) -> Result<()> {
+        database.execute_patiently(script).await
     }
 
-    pub(super) fn drop_tables(&self) -> String {
-        join([&self.entries, &self.templates].map(|it| format!("DROP TABLE IF EXISTS {it};")), "\n")
-    }
+    /// Leaves correct triggers, and so the cached values of their tables, as they are.
+    async fn install(&self, database: &Database, installation: &Installation<'_>) -> Result<()>;
 
-    pub(super) fn create_templates(&self) -> String {
-        format!(
-            "CREATE TABLE IF NOT EXISTS {} (
-  id bigint PRIMARY KEY, kind text NOT NULL, pattern text NOT NULL, is_retired bigint NOT NULL);",
-            self.templates
-        )
-    }
+    /// An installation for a migration.
+    async fn install_script(
+        &self,
+        database: &Database,
+        installation: &Installation<'_>,
+    ) -> Result<String>;
 
-    fn insert_templates(&self, file: &File, is_retired: u8) -> String {
-        let rows = file.templates().into_values().map(|(_, it)| {
-            let pattern = self.dialect.literal(&it.text);
-            format!("({}, '{}', {pattern}, {is_retired})", it.id.0, it.kind.name())
-        });
-        let rows = join(rows, ",\n  ");
-        format!("INSERT INTO {} (id, kind, pattern, is_retired) VALUES\n  {rows}", self.templates)
-    }
+    /// Also waits for the transactions that have fired them.
+    async fn drop_triggers(&self, database: &Database) -> Result<()>;
 
-    /// Records new templates as retired: relays accept their entries, and still agree with the installed file.
-    pub(super) fn announce_templates(&self, file: &File) -> String {
-        format!(
-            "{}\n  {};",
-            self.insert_templates(file, 1),
-            self.dialect.syntax().on_existing_id(None)
-        )
-    }
+    /// Drops all objects, including the triggers that these rules would get.
+    async fn uninstall_script(&self, database: &Database, rules: &[Rule]) -> Result<String>;
 
-    /// Records the templates of a file, and retires the others. A later installation removes those without entries.
-    pub(super) fn record_templates(&self, file: &File) -> String {
-        let Self { entries, templates, .. } = self;
-        format!(
-            "DELETE FROM {templates} WHERE is_retired = 1 AND id NOT IN (SELECT DISTINCT template FROM {entries});
-UPDATE {templates} SET is_retired = 1 WHERE is_retired = 0;
-{}
-  {};",
-            self.insert_templates(file, 0),
-            self.dialect.syntax().on_existing_id(Some("is_retired = 0"))
-        )
+    /// Returns false if a printed script could change when it is pasted into a string of Python, Ruby or JavaScript.
+    fn survives_pasting(&self, script: &str) -> bool {
+        !script.contains(['\\', '`']) && !script.contains(r#"""""#)
     }
 }

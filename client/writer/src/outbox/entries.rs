@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::database::Database;
-use super::dialect::{Dialect, join};
+use super::dialect::Dialect;
 use super::file::File;
+use super::syntax::join;
 use super::template::{Kind, Template, TemplateId};
-use super::{mysql, postgres};
 
 pub(super) const BATCH_ENTRIES_MAX: usize = 1000;
 
@@ -37,13 +37,13 @@ pub(super) struct Entry {
 pub(super) struct Seen(pub(super) String);
 
 impl Seen {
-    pub(super) fn of(dialect: Dialect, entries: &[&Entry]) -> Self {
+    pub(super) fn of(dialect: &dyn Dialect, entries: &[&Entry]) -> Self {
         let identities = || entries.iter().map(|it| it.identity);
         let rows = Vec::from_iter(identities().map(|it| format!("{},{}", it.id, it.created_us)));
         Self(format!(
             "id IN ({}) AND {}",
             join(identities().map(|it| it.id), ","),
-            dialect.syntax().is_among(&format!("id, {}", dialect.micros("created")), &rows)
+            dialect.is_among(&format!("id, {}", dialect.micros("created")), &rows)
         ))
     }
 }
@@ -103,7 +103,7 @@ impl Database {
             "SELECT id, {}, template, CASE WHEN octet_length(name) <= {NAME_BYTES_MAX} THEN {} END \
              FROM {} WHERE id > {after} AND NOT ({skipped}) ORDER BY id LIMIT {BATCH_ENTRIES_MAX}",
             self.names.dialect.micros("created"),
-            self.names.dialect.syntax().bytes("name"),
+            self.names.dialect.bytes("name"),
             self.names.entries,
         );
         let entries = self.fetch(&sql).await?.into_iter().map(|row| Entry {
@@ -114,19 +114,10 @@ impl Database {
         Ok(entries.collect())
     }
 
-    pub(super) async fn delete(&self, Seen(condition): &Seen) -> Result<()> {
-        match self.names.dialect {
-            Dialect::MySql => mysql::delete(self, condition).await,
-            Dialect::Postgres | Dialect::Sqlite => {
-                self.execute(&format!("DELETE FROM {} WHERE {condition}", self.names.entries)).await
-            }
-        }
-    }
-
     /// The id and the age of the first entry after an id, by the clock of the database.
     pub(super) async fn first_entry(&self, after: i64) -> Result<Option<(i64, Duration)>> {
         let dialect = self.names.dialect;
-        let [now, created] = [dialect.syntax().now(), "created"].map(|it| dialect.micros(it));
+        let [now, created] = [dialect.now(), "created"].map(|it| dialect.micros(it));
         let sql = format!(
             "SELECT id, {now} - {created} FROM {} WHERE id > {after} ORDER BY id LIMIT 1",
             self.names.entries
@@ -138,14 +129,6 @@ impl Database {
 
     pub(super) async fn lag(&self) -> Result<Duration> {
         Ok(self.explain(self.first_entry(0).await).await?.unwrap_or_default().1)
-    }
-
-    /// `None` if deleted entries cost nothing, or open transactions are unknown. `seen`: an id that was in use before this call.
-    pub(super) async fn horizon(&self, seen: i64) -> Result<Option<Horizon>> {
-        match self.names.dialect {
-            Dialect::Postgres => postgres::horizon(self, seen).await.map(Some),
-            Dialect::MySql | Dialect::Sqlite => Ok(None),
-        }
     }
 
     pub(super) async fn entries_count(&self) -> Result<i64> {

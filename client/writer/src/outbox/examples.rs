@@ -1,13 +1,14 @@
 //! The examples of keys that `install` shows, with warnings about valid templates that are likely to miss their values.
 
 use super::database::Database;
-use super::dialect::{Dialect, join};
+use super::dialect::Dialect;
 use super::schema::{Content, Table, TableColumn, Visibility};
+use super::syntax::join;
 use super::template::{Column, Format, Kind, Template};
 
 impl Table<'_> {
     /// A name for an invented row.
-    fn invented(&self, dialect: Dialect, template: &Template) -> String {
+    fn invented(&self, dialect: &dyn Dialect, template: &Template) -> String {
         let value = |column: &Column| match self.column(dialect, &column.name).map(|it| it.content)
         {
             Some(Content::Integer) => "17",
@@ -21,7 +22,7 @@ impl Table<'_> {
         template.start.clone() + &parts.collect::<String>()
     }
 
-    fn warnings(&self, dialect: Dialect, template: &Template) -> Vec<&'static str> {
+    fn warnings(&self, dialect: &dyn Dialect, template: &Template) -> Vec<&'static str> {
         let has_column = |test: fn(&Column, &TableColumn) -> bool| {
             template
                 .columns()
@@ -118,7 +119,7 @@ impl Database {
     async fn ignores_case(&self, table: &Table<'_>, name: &str) -> bool {
         let sql = format!(
             "SELECT count(*) FROM (SELECT r.{} FROM {} AS r WHERE 1 = 0 UNION SELECT 'a' UNION SELECT 'A') AS texts",
-            self.names.dialect.syntax().quoted(name),
+            self.names.dialect.quoted(name),
             table.sql
         );
         table

@@ -24,7 +24,6 @@ use self::events::Events;
 use self::floor::Floor;
 use self::repeats::Repeats;
 use super::database::Database;
-use super::dialect::Dialect;
 use super::entries::{BATCH_ENTRIES_MAX, Entry, Recorded, Seen, of_ids, of_templates};
 use super::file::File;
 use super::health::{Health, Problem};
@@ -304,12 +303,12 @@ impl Relay {
         Ok(true)
     }
 
-    async fn delete(&self, seen: &Seen) -> Result<()> {
+    async fn delete(&self, Seen(condition): &Seen) -> Result<()> {
         let started = Instant::now();
-        self.database.delete(seen).await.context("cannot delete from the outbox")?;
-        // Writers poll for the lock, so they would starve between deletions without a pause.
-        if self.database.names.dialect == Dialect::Sqlite {
-            sleep(started.elapsed().min(POLL_INTERVAL)).await;
+        let dialect = self.database.names.dialect;
+        dialect.delete(&self.database, condition).await.context("cannot delete from the outbox")?;
+        if let Some(pause) = dialect.pause_after(started.elapsed()) {
+            sleep(pause.min(POLL_INTERVAL)).await;
         }
         Ok(())
     }

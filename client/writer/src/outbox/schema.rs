@@ -4,12 +4,11 @@ use anyhow::{Context as _, Result, bail, ensure};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::database::Database;
-use super::dialect::{Dialect, join};
+use super::dialect::{Dialect, Reader};
 use super::file::{File, Rule};
-use super::mysql::catalog::Source;
 use super::stamp::{Cause, Stamp};
+use super::syntax::join;
 use super::template::{Column, Format, Template};
-use super::{mysql, postgres, sqlite};
 
 /// The table of a rule.
 pub(super) struct Table<'a> {
@@ -69,11 +68,11 @@ pub(super) struct Inspection<'a> {
 }
 
 impl Table<'_> {
-    pub(super) fn column(&self, dialect: Dialect, name: &str) -> Option<&TableColumn> {
-        self.columns.iter().find(|it| dialect.syntax().is_same_column(&it.name, name))
+    pub(super) fn column(&self, dialect: &dyn Dialect, name: &str) -> Option<&TableColumn> {
+        self.columns.iter().find(|it| dialect.is_same_column(&it.name, name))
     }
 
-    fn check(&self, dialect: Dialect) -> Result<()> {
+    fn check(&self, dialect: &dyn Dialect) -> Result<()> {
         let table = &self.rule.name;
         let relation = self.relation.with_context(|| {
             format!("table {table} does not exist; check its spelling, case and schema")
@@ -121,85 +120,31 @@ impl Table<'_> {
 }
 
 impl Database {
-    async fn table<'a>(&self, rule: &'a Rule, source: Source) -> Result<Table<'a>> {
-        match self.names.dialect {
-            Dialect::MySql => mysql::table(self, rule, source).await,
-            Dialect::Postgres => postgres::table(self, rule).await,
-            Dialect::Sqlite => sqlite::table(self, rule).await,
-        }
-    }
-
     /// Returns the tables of a file, or an error with all that do not fit it.
     pub(super) async fn tables<'a>(&self, file: &'a File) -> Result<Vec<Table<'a>>> {
         let mut tables = Vec::new();
         for rule in &file.rules {
             let is_outbox = rule.table.to_ascii_lowercase().starts_with("scatterhoard_outbox_");
             ensure!(!is_outbox, "table {} is an outbox itself", rule.name);
-            tables.push(self.table(rule, Source::Catalog).await?);
+            tables.push(self.names.dialect.table(self, rule, Reader::Installer).await?);
         }
         let errors = join(tables.iter().filter_map(|it| it.check(self.names.dialect).err()), "\n");
         ensure!(errors.is_empty(), errors);
         Ok(tables)
     }
 
-    async fn access_faults(&self) -> Result<Vec<String>> {
-        match self.names.dialect {
-            Dialect::MySql => mysql::access_faults(self).await,
-            Dialect::Postgres => postgres::access::faults(self).await,
-            Dialect::Sqlite => sqlite::access_faults(self).await,
-        }
-    }
-
     /// Adds the likely causes to an error, with their repairs.
     pub(super) async fn explain<T>(&self, result: Result<T>) -> Result<T> {
         let Err(error) = result else { return result };
-        let faults = self.access_faults().await.unwrap_or_default();
+        let faults = self.names.dialect.access_faults(self).await.unwrap_or_default();
         Err(if faults.is_empty() { error } else { error.context(super::printable(&faults)) })
-    }
-
-    pub(super) async fn has_old_form(&self) -> Result<bool> {
-        match self.names.dialect {
-            Dialect::Postgres => postgres::has_old_form(self).await,
-            Dialect::MySql | Dialect::Sqlite => Ok(false),
-        }
-    }
-
-    /// Risks of a working installation.
-    pub(super) async fn warnings(&self) -> Result<Vec<String>> {
-        let mut warnings = match self.names.dialect {
-            Dialect::Postgres => postgres::access::warnings(self).await?,
-            Dialect::MySql | Dialect::Sqlite => Vec::new(),
-        };
-        if self.has_old_form().await? {
-            let text = "the outbox has the form of release 0.1.4, with which a new owner or a dropped outbox makes writes fail; \
-                run `outbox install --upgrade`, which resets all tables";
-            warnings.push(text.to_owned());
-        }
-        Ok(warnings)
-    }
-
-    /// Lines about what only the user can judge.
-    pub(super) async fn notes(&self) -> Result<Vec<String>> {
-        let notes = match self.names.dialect {
-            Dialect::MySql => vec![mysql::definer_note(self).await?],
-            Dialect::Postgres => postgres::access::grants(self).await?,
-            Dialect::Sqlite => vec![sqlite::SECOND_WRITER.to_owned()],
-        };
-        Ok(notes.iter().map(|it| format!("caution: {it}")).collect())
-    }
-
-    /// A text that changes when another server, or an earlier state of this one, takes over. Empty if there is none.
-    pub(super) async fn timeline(&self) -> Result<String> {
-        match self.names.dialect {
-            Dialect::MySql => mysql::timeline(self).await,
-            Dialect::Postgres => postgres::timeline(self).await,
-            Dialect::Sqlite => Ok(String::new()),
-        }
     }
 
     /// Needs no right for the tables of the application.
     pub(super) async fn inspect<'a>(&self, file: &'a File) -> Result<Inspection<'a>> {
-        let mut found = Inspection { access: self.access_faults().await?, ..Inspection::default() };
+        let dialect = self.names.dialect;
+        let mut found =
+            Inspection { access: dialect.access_faults(self).await?, ..Inspection::default() };
         if !self.explain(self.recorded().await).await?.agrees_with(file) {
             let path = file.path.display();
             found.problems.push(format!(
@@ -207,8 +152,8 @@ impl Database {
             ));
         }
         for rule in &file.rules {
-            let table = self.explain(self.table(rule, Source::Procedure).await).await?;
-            if let Err(error) = table.check(self.names.dialect) {
+            let table = self.explain(dialect.table(self, rule, Reader::Relay).await).await?;
+            if let Err(error) = table.check(dialect) {
                 found.problems.push(error.to_string());
                 continue;
             }
@@ -217,11 +162,7 @@ impl Database {
                 rule: Some(rule),
                 text: table.stamp(),
             });
-            let faults = match self.names.dialect {
-                Dialect::MySql => mysql::inspect_table(self, &table, &mut found).await?,
-                Dialect::Postgres => postgres::inspect_table(self, rule, &mut found).await?,
-                Dialect::Sqlite => sqlite::faults(self, &table).await?,
-            };
+            let faults = dialect.inspect_table(self, &table, &mut found).await?;
             found.problems.extend(
                 faults.first().map(|it| format!("table {}: {it}; run `outbox install`", rule.name)),
             );
@@ -232,11 +173,8 @@ impl Database {
 
     /// The stamp waits for the repair, so that a lasting fault does not cause a reset at each check.
     async fn inspect_skips(&self, found: &mut Inspection<'_>) -> Result<()> {
-        let count = match self.names.dialect {
-            Dialect::MySql => mysql::skips_count(self, &mut found.problems).await?,
-            Dialect::Postgres => postgres::skips_count(self).await?,
-            Dialect::Sqlite => return Ok(()),
-        };
+        let count = self.names.dialect.skips_count(self, &mut found.problems).await?;
+        let Some(count) = count else { return Ok(()) };
         if found.access.is_empty() && found.problems.is_empty() {
             found.stamps.push(Stamp { cause: Cause::Skips, rule: None, text: count.to_string() });
         }
@@ -248,52 +186,18 @@ impl Database {
     }
 
     pub(super) async fn is_installed(&self) -> Result<bool> {
-        match self.names.dialect {
-            Dialect::MySql => mysql::exists(self, &self.names.base).await,
-            Dialect::Postgres => postgres::is_installed(self).await,
-            Dialect::Sqlite => sqlite::exists(self, &self.names.base).await,
-        }
+        self.names.dialect.is_installed(self).await
     }
 
     pub(super) async fn ensure_installed(&self) -> Result<()> {
         if self.is_installed().await? {
             return Ok(());
         }
-        let hint = match self.names.dialect {
-            Dialect::MySql => {
-                format!("; if it is, run `{}`", mysql::grant(self, mysql::Object::Entries).await?)
-            }
-            Dialect::Postgres | Dialect::Sqlite => String::new(),
-        };
+        let grant = self.names.dialect.visibility_grant(self).await?;
+        let hint = grant.map(|it| format!("; if it is, run `{it}`")).unwrap_or_default();
         bail!(
             "the outbox {} is not installed; run `hoard-writer outbox install`, and then `outbox reset` if values are cached{hint}",
             self.names.entries
         )
-    }
-
-    /// Also waits for the transactions that have fired them.
-    pub(super) async fn drop_triggers(&self) -> Result<()> {
-        let scripts = match self.names.dialect {
-            Dialect::MySql => mysql::install::drop_triggers(self, &[]).await?,
-            Dialect::Postgres => postgres::install::drop_triggers(self).await?,
-            Dialect::Sqlite => vec![sqlite::drop_triggers(self, &[]).await?],
-        };
-        self.migrate(&scripts).await.context("cannot drop the triggers")
-    }
-
-    /// Drops all objects, including the triggers that these rules would get.
-    pub(super) async fn uninstall_script(&self, rules: &[Rule]) -> Result<String> {
-        Ok(match self.names.dialect {
-            Dialect::MySql => mysql::install::uninstall(self, rules).await?,
-            Dialect::Postgres => postgres::install::uninstall(&self.names),
-            Dialect::Sqlite => {
-                sqlite::drop_triggers(self, rules).await? + &self.names.drop_tables()
-            }
-        })
-    }
-
-    /// Also drops triggers that were installed again meanwhile: without the tables, they would make writes fail.
-    pub(super) async fn drop_tables(&self) -> Result<()> {
-        self.migrate(&[self.uninstall_script(&[]).await?]).await.context("cannot drop the outbox")
     }
 }

@@ -4,15 +4,19 @@ mod conflicts;
 pub(super) mod syntax;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use async_trait::async_trait;
 
+use self::syntax::Sqlite;
 use super::database::Database;
-use super::dialect::{Dialect, join, quoted};
-use super::file::{File, Rule};
-use super::schema::{Content, Relation, Table, TableColumn, Visibility};
+use super::dialect::{Dialect, Installation, Reader};
+use super::file::Rule;
+use super::schema::{Content, Inspection, Relation, Table, TableColumn, Visibility};
+use super::syntax::{Syntax as _, join, quoted};
 
-pub(super) const SECOND_WRITER: &str = "the relay is a second writer, so your transactions can fail with \"database is locked\" \
+const SECOND_WRITER: &str = "the relay is a second writer, so your transactions can fail with \"database is locked\" \
     unless they use WAL mode, a busy timeout and BEGIN IMMEDIATE; the manual of the outbox has the settings for Django";
 
 /// `CREATE TRIGGER` statements, by name.
@@ -23,31 +27,106 @@ fn table_name(rule: &Rule) -> String {
     join(rule.schema.iter().filter(|it| *it != "main").chain([&rule.table]), ".")
 }
 
-pub(super) async fn table<'a>(database: &Database, rule: &'a Rule) -> Result<Table<'a>> {
-    let name = table_name(rule);
-    let text = Dialect::Sqlite.literal(&name);
-    let sql = format!(
-        "SELECT type = 'table' AND rootpage > 0, encoding FROM sqlite_master, pragma_encoding \
-         WHERE type <> 'trigger' AND name COLLATE NOCASE = {text}"
-    );
-    let mut table = Table { rule, sql: quoted(&name), relation: None, columns: Vec::new() };
-    let Some(found) = database.fetch(&sql).await?.pop() else { return Ok(table) };
-    ensure!(found.text(1) == "UTF-8", "an outbox needs a database in UTF-8, not {}", found.text(1));
-    if found.integer(0) == 0 {
-        return Ok(Table { relation: Some(Relation::Other), ..table });
+#[async_trait(?Send)]
+impl Dialect for Sqlite {
+    async fn is_installed(&self, database: &Database) -> Result<bool> {
+        exists(database, &database.names.base).await
     }
-    for row in database.fetch(&format!("SELECT name, type FROM pragma_table_xinfo({text})")).await?
-    {
-        let declared = row.text(1).to_owned();
-        table.columns.push(TableColumn {
-            name: row.text(0).to_owned(),
-            content: content(&declared),
-            declared,
-            visibility: Visibility::Value,
-            version: String::new(),
-        });
+
+    async fn table<'a>(&self, database: &Database, rule: &'a Rule, _: Reader) -> Result<Table<'a>> {
+        let name = table_name(rule);
+        let text = Sqlite.literal(&name);
+        let sql = format!(
+            "SELECT type = 'table' AND rootpage > 0, encoding FROM sqlite_master, pragma_encoding \
+             WHERE type <> 'trigger' AND name COLLATE NOCASE = {text}"
+        );
+        let mut table = Table { rule, sql: quoted(&name), relation: None, columns: Vec::new() };
+        let Some(found) = database.fetch(&sql).await?.pop() else { return Ok(table) };
+        ensure!(
+            found.text(1) == "UTF-8",
+            "an outbox needs a database in UTF-8, not {}",
+            found.text(1)
+        );
+        if found.integer(0) == 0 {
+            return Ok(Table { relation: Some(Relation::Other), ..table });
+        }
+        for row in
+            database.fetch(&format!("SELECT name, type FROM pragma_table_xinfo({text})")).await?
+        {
+            let declared = row.text(1).to_owned();
+            table.columns.push(TableColumn {
+                name: row.text(0).to_owned(),
+                content: content(&declared),
+                declared,
+                visibility: Visibility::Value,
+                version: String::new(),
+            });
+        }
+        Ok(Table { relation: Some(Relation::Table), ..table })
     }
-    Ok(Table { relation: Some(Relation::Table), ..table })
+
+    async fn inspect_table<'a>(
+        &self,
+        database: &Database,
+        table: &Table<'a>,
+        _: &mut Inspection<'a>,
+    ) -> Result<Vec<String>> {
+        Ok(differences(
+            &needed_triggers(database, table).await?,
+            &installed_triggers(database).await?,
+        ))
+    }
+
+    async fn access_faults(&self, database: &Database) -> Result<Vec<String>> {
+        let mut faults = Vec::new();
+        for table in ["outbox", "templates"].map(|it| database.names.plain(it)) {
+            if !exists(database, &table).await? && !installed_triggers(database).await?.is_empty() {
+                faults.push(format!("the table {table} is missing; run `outbox install`"));
+            }
+        }
+        Ok(faults)
+    }
+
+    async fn notes(&self, _: &Database) -> Result<Vec<String>> {
+        Ok(vec![SECOND_WRITER.to_owned()])
+    }
+
+    /// Writers poll for the lock, so they would starve between deletions without a pause.
+    fn pause_after(&self, deletion: Duration) -> Option<Duration> {
+        Some(deletion)
+    }
+
+    async fn install(&self, database: &Database, installation: &Installation<'_>) -> Result<()> {
+        // Entries may have been dropped with the outbox.
+        let reusable = match database.is_installed().await? {
+            true => installed_triggers(database).await?,
+            false => Triggers::new(),
+        };
+        database.execute_patiently(&script(database, installation, &reusable).await?).await
+    }
+
+    async fn install_script(
+        &self,
+        database: &Database,
+        installation: &Installation<'_>,
+    ) -> Result<String> {
+        script(database, installation, &Triggers::new()).await
+    }
+
+    async fn drop_triggers(&self, database: &Database) -> Result<()> {
+        database.execute_patiently(&drop_all(&installed_triggers(database).await?)).await
+    }
+
+    async fn uninstall_script(&self, database: &Database, rules: &[Rule]) -> Result<String> {
+        let mut triggers = installed_triggers(database).await?;
+        for rule in rules {
+            let table = self.table(database, rule, Reader::Installer).await?;
+            if table.relation == Some(Relation::Table) {
+                triggers.extend(needed_triggers(database, &table).await?);
+            }
+        }
+        Ok(drop_all(&triggers) + &database.names.drop_tables())
+    }
 }
 
 fn content(declared: &str) -> Content {
@@ -68,7 +147,7 @@ async fn needed_triggers(database: &Database, table: &Table<'_>) -> Result<Trigg
     let mut bodies = BTreeMap::<&str, String>::new();
     for template in &table.rule.templates {
         let [old, new, other] =
-            ["OLD", "NEW", &table.sql].map(|row| Dialect::Sqlite.expression(template, row));
+            ["OLD", "NEW", &table.sql].map(|row| Sqlite.expression(template, row));
         let mut append = |event, name: &str, from: &str, condition: &str| {
             *bodies.entry(event).or_default() += &format!(
                 "  {} SELECT {}, name FROM (SELECT {name} AS name{from}) WHERE name IS NOT NULL{condition};\n",
@@ -112,23 +191,9 @@ async fn installed_triggers(database: &Database) -> Result<Triggers> {
         .collect())
 }
 
-pub(super) async fn faults(database: &Database, table: &Table<'_>) -> Result<Vec<String>> {
-    Ok(differences(&needed_triggers(database, table).await?, &installed_triggers(database).await?))
-}
-
-pub(super) async fn exists(database: &Database, table: &str) -> Result<bool> {
+async fn exists(database: &Database, table: &str) -> Result<bool> {
     let sql = format!("SELECT count(*) FROM sqlite_master WHERE name = '{table}'");
     Ok(database.fetch_one(&sql).await?.integer(0) > 0)
-}
-
-pub(super) async fn access_faults(database: &Database) -> Result<Vec<String>> {
-    let mut faults = Vec::new();
-    for table in ["outbox", "templates"].map(|it| database.names.plain(it)) {
-        if !exists(database, &table).await? && !installed_triggers(database).await?.is_empty() {
-            faults.push(format!("the table {table} is missing; run `outbox install`"));
-        }
-    }
-    Ok(faults)
 }
 
 /// A migration may have indented the lines.
@@ -141,34 +206,12 @@ fn differences(needed: &Triggers, installed: &Triggers) -> Vec<String> {
     differences.collect()
 }
 
-/// A script that replaces all triggers.
-pub(super) async fn install(
-    database: &Database,
-    file: &File,
-    tables: &[Table<'_>],
-) -> Result<String> {
-    script(database, file, tables, &Triggers::new()).await
-}
-
-/// A script that leaves correct triggers, and so the cached values of their tables, as they are.
-pub(super) async fn repair(
-    database: &Database,
-    file: &File,
-    tables: &[Table<'_>],
-) -> Result<String> {
-    // Entries may have been dropped with the outbox.
-    if !database.is_installed().await? {
-        return install(database, file, tables).await;
-    }
-    script(database, file, tables, &installed_triggers(database).await?).await
-}
-
 async fn script(
     database: &Database,
-    file: &File,
-    tables: &[Table<'_>],
+    installation: &Installation<'_>,
     reusable: &Triggers,
 ) -> Result<String> {
+    let Installation { file, tables, .. } = *installation;
     let names = &database.names;
     // Without AUTOINCREMENT, ids are reused, and a second relay could delete an entry that it has not read.
     let mut script = format!(
@@ -180,7 +223,7 @@ async fn script(
 {}
 ",
         names.entries,
-        names.dialect.syntax().now(),
+        names.dialect.now(),
         names.create_templates()
     );
     let mut obsolete = installed_triggers(database).await?;
@@ -205,18 +248,6 @@ async fn script(
         }
     }
     Ok(script + &drop_all(&obsolete) + &names.record_templates(file))
-}
-
-/// A script for the installed triggers, and those that these rules would get.
-pub(super) async fn drop_triggers(database: &Database, rules: &[Rule]) -> Result<String> {
-    let mut triggers = installed_triggers(database).await?;
-    for rule in rules {
-        let table = table(database, rule).await?;
-        if table.relation == Some(Relation::Table) {
-            triggers.extend(needed_triggers(database, &table).await?);
-        }
-    }
-    Ok(drop_all(&triggers))
 }
 
 fn drop_all(triggers: &Triggers) -> String {

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
-use super::catalog::{Facts, Source};
+use super::catalog::Facts;
 use crate::outbox::database::{Database, Record};
+use crate::outbox::dialect::Reader;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Action {
@@ -56,12 +57,12 @@ impl Action {
 }
 
 impl Ancestry {
-    pub(super) async fn of(database: &Database, table: &str, source: Source) -> Result<Self> {
+    pub(super) async fn of(database: &Database, table: &str, reader: Reader) -> Result<Self> {
         let mut it =
             Self { table: table.to_owned(), references: Vec::new(), facts: BTreeMap::new() };
         let mut next = Some(table.to_owned());
         while let Some(name) = next {
-            let facts = Facts::of(database, &name, source).await?;
+            let facts = Facts::of(database, &name, reader).await?;
             it.references.extend(references(&name, &facts)?);
             it.facts.insert(name, facts);
             next = it

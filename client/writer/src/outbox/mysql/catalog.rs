@@ -8,17 +8,10 @@ use anyhow::{Context as _, Result};
 use super::install::count_of_marks;
 use super::syntax::{hexadecimal, quoted};
 use crate::outbox::database::{Database, Record};
-use crate::outbox::dialect::Names;
+use crate::outbox::dialect::Reader;
+use crate::outbox::syntax::Names;
 
-/// The way to the facts.
-#[derive(Clone, Copy)]
-pub(in crate::outbox) enum Source {
-    /// With the rights of this account. It lacks the ids and the skips.
-    Catalog,
-    Procedure,
-}
-
-/// Rows whose first column is their kind.
+/// Rows whose first column is their kind. Those of an installer lack the ids and the skips.
 pub(super) struct Facts(Vec<Record>);
 
 /// A trigger that appends to this outbox.
@@ -33,12 +26,12 @@ pub(super) struct Installed {
 }
 
 impl Facts {
-    pub(super) async fn of(database: &Database, table: &str, source: Source) -> Result<Self> {
+    pub(super) async fn of(database: &Database, table: &str, reader: Reader) -> Result<Self> {
         let wanted = format!("CONVERT({} USING utf8mb3) COLLATE utf8mb3_bin", hexadecimal(table));
         let procedure = quoted(&database.names.plain("inspect"));
-        Ok(Self(match source {
-            Source::Catalog => database.fetch(&queries(&database.names, &wanted)).await?,
-            Source::Procedure => database.fetch(&format!("CALL {procedure}({wanted})")).await.context(
+        Ok(Self(match reader {
+            Reader::Installer => database.fetch(&queries(&database.names, &wanted)).await?,
+            Reader::Relay => database.fetch(&format!("CALL {procedure}({wanted})")).await.context(
                 "the outbox's procedure fails; if the account that has installed it is gone, run `outbox install`",
             )?,
         }))

@@ -9,14 +9,15 @@ use anyhow::{Context as _, Result, bail};
 use tokio::time::{Instant, sleep};
 
 use super::cascades::Ancestry;
-use super::catalog::{self, Installed, Source};
+use super::catalog::{self, Installed};
 use super::syntax::quoted;
 use super::triggers::{self, Trigger};
 use super::{current_user, exists};
 use crate::outbox::database::{Database, LOCKS_PATIENCE};
-use crate::outbox::dialect::{Names, join};
+use crate::outbox::dialect::Reader;
 use crate::outbox::file::{File, Rule};
 use crate::outbox::schema::{Relation, Table};
+use crate::outbox::syntax::{Names, join};
 
 /// The id of the mark. Those of skips are positive.
 const UNFINISHED: i64 = -1;
@@ -28,7 +29,7 @@ const PERMANENT: i64 = -2;
 const LOCKS_PAUSE: Duration = Duration::from_millis(500);
 
 /// Executes a script that can be repeated. While it waits for a table, all reads of that table wait, too.
-pub(in crate::outbox) async fn execute(database: &Database, script: &str) -> Result<()> {
+pub(super) async fn execute(database: &Database, script: &str) -> Result<()> {
     let deadline = Instant::now() + LOCKS_PATIENCE;
     while let Err(error) =
         database.try_execute(&format!("SET lock_wait_timeout = 1; {script}")).await?
@@ -46,7 +47,7 @@ pub(in crate::outbox) async fn execute(database: &Database, script: &str) -> Res
 
 fn create_tables(names: &Names) -> [String; 3] {
     let Names { entries, templates, skips, .. } = names;
-    let now = names.dialect.syntax().now();
+    let now = names.dialect.now();
     [
         format!(
             "CREATE TABLE IF NOT EXISTS {entries} (
@@ -86,16 +87,11 @@ pub(super) fn count_of_marks(names: &Names) -> String {
 }
 
 async fn needed_triggers(database: &Database, table: &Table<'_>) -> Result<Vec<Trigger>> {
-    let ancestry = Ancestry::of(database, &table.rule.table, Source::Catalog).await?;
+    let ancestry = Ancestry::of(database, &table.rule.table, Reader::Installer).await?;
     Ok(triggers::needed(&database.names, table, &ancestry))
 }
 
-/// Leaves correct triggers, and so the cached values of their tables, as they are.
-pub(in crate::outbox) async fn install(
-    database: &Database,
-    file: &File,
-    tables: &[Table<'_>],
-) -> Result<()> {
+pub(super) async fn install(database: &Database, file: &File, tables: &[Table<'_>]) -> Result<()> {
     let names = &database.names;
     let user = current_user(database).await?;
     let mut obsolete = catalog::installed_triggers(database).await?;
@@ -168,7 +164,7 @@ async fn explain_binary_log(database: &Database, result: Result<()>) -> Result<(
 }
 
 /// A script for the client `mysql` that replaces all triggers.
-pub(in crate::outbox) async fn printed(
+pub(super) async fn printed(
     database: &Database,
     file: &File,
     tables: &[Table<'_>],
@@ -197,14 +193,11 @@ pub(in crate::outbox) async fn printed(
 }
 
 /// A statement for each installed trigger, and for those that these rules would get.
-pub(in crate::outbox) async fn drop_triggers(
-    database: &Database,
-    rules: &[Rule],
-) -> Result<Vec<String>> {
+pub(super) async fn drop_triggers(database: &Database, rules: &[Rule]) -> Result<Vec<String>> {
     let installed = catalog::installed_triggers(database).await?;
     let mut names: Vec<_> = installed.into_iter().map(|it| it.name).collect();
     for rule in rules {
-        let table = super::table(database, rule, Source::Catalog).await?;
+        let table = database.names.dialect.table(database, rule, Reader::Installer).await?;
         if table.relation == Some(Relation::Table) {
             names.extend(needed_triggers(database, &table).await?.into_iter().map(|it| it.name));
         }
@@ -214,7 +207,7 @@ pub(in crate::outbox) async fn drop_triggers(
     Ok(names.iter().map(|it| drop_trigger(it)).collect())
 }
 
-pub(in crate::outbox) async fn uninstall(database: &Database, rules: &[Rule]) -> Result<String> {
+pub(super) async fn uninstall(database: &Database, rules: &[Rule]) -> Result<String> {
     let names = &database.names;
     let mut steps = drop_triggers(database, rules).await?;
     steps.extend(["append", "inspect"].map(|it| drop_procedure(&names.plain(it))));

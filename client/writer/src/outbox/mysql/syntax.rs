@@ -2,8 +2,8 @@
 //!
 //! Names are built as bytes. Literals have no quotes or backslashes inside, whose meaning depends on `sql_mode`.
 
-use crate::outbox::dialect::{Syntax, hyphenated, join};
 use crate::outbox::schema::{Content, TableColumn};
+use crate::outbox::syntax::{Syntax, hyphenated, join};
 use crate::outbox::template::Format;
 
 pub(in crate::outbox) struct MySql;

@@ -7,8 +7,8 @@
 use super::cascades::{Ancestry, Reference, Watched};
 use super::catalog::{Installed, call_of_append, is_same_body};
 use super::syntax::quoted;
-use crate::outbox::dialect::{Names, join};
 use crate::outbox::schema::Table;
+use crate::outbox::syntax::{Names, join};
 use crate::outbox::template::Template;
 
 /// A missing column, right, table or procedure, `max_join_size`, and a text that is invalid in its character set.

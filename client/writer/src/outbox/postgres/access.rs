@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::{entries_id, has_current_key, own_functions, relation_id, templates_id};
 use crate::outbox::database::Database;
-use crate::outbox::dialect::Names;
+use crate::outbox::syntax::Names;
 
 pub(super) const CURRENT_ROLE: &str = "(SELECT oid FROM pg_roles WHERE rolname = current_user)";
 
@@ -67,7 +67,7 @@ const TABLE: &str = "format('%s.%I', o.relnamespace::regnamespace, o.relname)";
 const LIFT: &str = "give that role a policy with USING (true), or run `ALTER TABLE %1$s DISABLE ROW LEVEL SECURITY`";
 
 /// The reasons for which entries are not appended, or not seen.
-pub(in crate::outbox) async fn faults(database: &Database) -> Result<Vec<String>> {
+pub(super) async fn faults(database: &Database) -> Result<Vec<String>> {
     let names = &database.names;
     let sql = format!(
         "WITH users (id, role, privilege, action) AS (
@@ -105,7 +105,7 @@ pub(in crate::outbox) async fn faults(database: &Database) -> Result<Vec<String>
 }
 
 /// Rights that work for this role today, but can make another role, an installation or a later write fail.
-pub(in crate::outbox) async fn warnings(database: &Database) -> Result<Vec<String>> {
+pub(super) async fn warnings(database: &Database) -> Result<Vec<String>> {
     let names = &database.names;
     let sql = format!(
         "SELECT format('if the role %2$s is a relay, row-level security hides %1$s from it; {LIFT}', {TABLE}, grantee::regrole)
@@ -130,7 +130,7 @@ pub(in crate::outbox) async fn warnings(database: &Database) -> Result<Vec<Strin
 }
 
 /// A line for each role beside the owner that has a right for the entries.
-pub(in crate::outbox) async fn grants(database: &Database) -> Result<Vec<String>> {
+pub(super) async fn grants(database: &Database) -> Result<Vec<String>> {
     let sql = format!(
         "SELECT format('%s has %s on the outbox, whose entries contain values of your rows; only relays need SELECT and DELETE',
            coalesce('the role ' || nullif(grantee, 0)::regrole, 'PUBLIC'), string_agg(DISTINCT privilege_type, ', '))

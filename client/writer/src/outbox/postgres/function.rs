@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 
 use super::access::{CURRENT_ROLE, INSERT, policies_allow};
 use crate::outbox::backlog::{KEYS_COUNT_MAX, TAGS_COUNT_MAX};
-use crate::outbox::dialect::{Names, join, quoted};
 use crate::outbox::file::Rule;
+use crate::outbox::syntax::{Names, join, quoted};
 use crate::outbox::template::{Kind, Template};
 
 /// A condition for a row of `pg_proc`: unlike that of release 0.1.4, the function checks before it appends.

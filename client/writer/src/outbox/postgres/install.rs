@@ -15,9 +15,10 @@ use super::{
     own_functions, own_triggers, parts, templates_id,
 };
 use crate::outbox::database::Database;
-use crate::outbox::dialect::{Names, join, quoted};
+use crate::outbox::dialect::{Installation, OldForm};
 use crate::outbox::file::{File, Rule};
 use crate::outbox::schema::Table;
+use crate::outbox::syntax::{Names, join, quoted};
 
 /// Writes wait while an upgrade builds the new primary key.
 const UPGRADE_ENTRIES_MAX: usize = 100_000;
@@ -26,40 +27,27 @@ const UPGRADE_ENTRIES_MAX: usize = 100_000;
 const OWNS_TABLE: &str =
     "(SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = tgrelid)";
 
-/// The treatment of an outbox in the form of release 0.1.4.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::outbox) enum OldForm {
-    Keep,
-    Upgrade,
-}
-
 /// One statement, for a migration.
-pub(in crate::outbox) fn printed(
-    names: &Names,
-    file: &File,
-    tables: &[Table<'_>],
-    old: OldForm,
-) -> String {
-    statement(names, &was_installed(names), &steps(names, file, tables, old, Vec::new()))
+pub(in crate::outbox) fn printed(names: &Names, installation: &Installation<'_>) -> String {
+    statement(names, &was_installed(names), &steps(names, installation, Vec::new()))
 }
 
-/// A statement for each transaction.
-pub(in crate::outbox) async fn transactions(
-    database: &Database,
-    file: &File,
-    tables: &[Table<'_>],
-    old: OldForm,
-) -> Result<Vec<String>> {
+pub(super) async fn install(database: &Database, installation: &Installation<'_>) -> Result<()> {
     let names = &database.names;
     let found = database.fetch_one(&format!("SELECT ({})::text", was_installed(names))).await?;
-    let steps = steps(names, file, tables, old, drops_by_table(database, &file.rules).await?);
-    Ok(steps.chunks(1).map(|step| statement(names, found.text(0), step)).collect())
+    let drops = drops_by_table(database, &installation.file.rules).await?;
+    commit_each(database, found.text(0), &steps(names, installation, drops)).await
 }
 
-/// A statement for each table.
-pub(in crate::outbox) async fn drop_triggers(database: &Database) -> Result<Vec<String>> {
-    let steps = drops_by_table(database, &[]).await?;
-    Ok(steps.chunks(1).map(|step| statement(&database.names, "true", step)).collect())
+pub(super) async fn drop_triggers(database: &Database) -> Result<()> {
+    commit_each(database, "true", &drops_by_table(database, &[]).await?).await
+}
+
+async fn commit_each(database: &Database, was_installed: &str, steps: &[Step]) -> Result<()> {
+    for step in steps.chunks(1) {
+        database.execute_patiently(&statement(&database.names, was_installed, step)).await?;
+    }
+    Ok(())
 }
 
 /// One statement that drops all objects.
@@ -72,13 +60,8 @@ fn was_installed(names: &Names) -> String {
     format!("{} IS NOT NULL OR EXISTS ({})", templates_id(names), own_functions(names))
 }
 
-fn steps(
-    names: &Names,
-    file: &File,
-    tables: &[Table<'_>],
-    old: OldForm,
-    drops: Vec<Step>,
-) -> Vec<Step> {
+fn steps(names: &Names, installation: &Installation<'_>, drops: Vec<Step>) -> Vec<Step> {
+    let Installation { file, tables, old } = *installation;
     let prepare = [
         create_tables(names),
         if old == OldForm::Upgrade { upgrade_key(names) } else { String::new() },
@@ -121,7 +104,7 @@ fn create_tables(names: &Names) -> String {
 {}
 is_current := {};",
         names.entries,
-        names.dialect.syntax().now(),
+        names.dialect.now(),
         names.create_templates(),
         has_current_key(names)
     )

@@ -6,7 +6,7 @@
 
 use super::{dollar_quoted, has_current_key, parts};
 use crate::outbox::database::LOCKS_PATIENCE;
-use crate::outbox::dialect::{Names, join};
+use crate::outbox::syntax::{Names, join};
 
 /// PL/pgSQL, with the variables of [`statement`].
 #[derive(Default)]

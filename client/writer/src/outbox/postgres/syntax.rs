@@ -1,12 +1,16 @@
 //! The spellings of PostgreSQL. Pure.
 
-use crate::outbox::dialect::{Syntax, coded, hyphenated};
 use crate::outbox::schema::TableColumn;
+use crate::outbox::syntax::{Syntax, coded, hyphenated};
 use crate::outbox::template::Format;
 
 pub(in crate::outbox) struct Postgres;
 
 impl Syntax for Postgres {
+    fn qualified(&self, schema: &str, name: &str) -> String {
+        format!("{}.{}", self.quoted(schema), self.quoted(name))
+    }
+
     fn is_same_column(&self, a: &str, b: &str) -> bool {
         a == b
     }
@@ -45,10 +49,5 @@ impl Syntax for Postgres {
         format!(
             "convert_to({text}, CASE getdatabaseencoding() WHEN 'SQL_ASCII' THEN 'SQL_ASCII' ELSE 'UTF8' END)"
         )
-    }
-
-    fn on_existing_id(&self, assignment: Option<&str>) -> String {
-        let action = assignment.map_or("NOTHING".to_owned(), |it| format!("UPDATE SET {it}"));
-        format!("ON CONFLICT (id) DO {action}")
     }
 }

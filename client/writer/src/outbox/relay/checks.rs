@@ -85,7 +85,7 @@ impl Relay {
             self.observe(&file, stamp).await?;
         }
         if has_passed(self.probes.timeline_due.get()) {
-            match self.database.timeline().await {
+            match self.database.names.dialect.timeline(&self.database).await {
                 Ok(text) if text.is_empty() => {}
                 Ok(text) => {
                     self.observe(&file, Stamp { cause: Cause::Failover, rule: None, text }).await?

@@ -13,11 +13,11 @@ use tracing::warn;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{RETRY_PAUSE, Relay};
-use crate::outbox::dialect::join;
 use crate::outbox::file::{File, Rule};
 use crate::outbox::health::Problem;
 use crate::outbox::invalidation;
 use crate::outbox::stamp::{Cause, Stamp};
+use crate::outbox::syntax::join;
 
 #[derive(Default)]
 pub(super) struct Events {

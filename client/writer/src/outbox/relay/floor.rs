@@ -63,7 +63,9 @@ impl Floor {
 
     /// An id up to which no open transaction has an entry. 0 if that is unknown, as for a role that may not read the locks.
     async fn settled_id(&self, database: &Database) -> i64 {
-        let Ok(Some(now)) = database.horizon(self.seen.get()).await else { return 0 };
+        let Ok(Some(now)) = database.names.dialect.horizon(database, self.seen.get()).await else {
+            return 0;
+        };
         let mut settled = self.id();
         let mut awaited = self.awaited.take();
         match &awaited {

@@ -7,10 +7,11 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 
+use super::syntax::Sqlite;
 use super::table_name;
 use crate::outbox::database::{Database, Record};
-use crate::outbox::dialect::{Dialect, join, quoted};
 use crate::outbox::schema::Table;
+use crate::outbox::syntax::{Syntax as _, join, quoted};
 
 const ANY_UPDATE: &str = "BEFORE UPDATE";
 
@@ -27,7 +28,7 @@ pub(super) async fn conditions(
     database: &Database,
     table: &Table<'_>,
 ) -> Result<BTreeSet<Conflict>> {
-    let name = Dialect::Sqlite.literal(&table_name(table.rule));
+    let name = Sqlite.literal(&table_name(table.rule));
     let sql = format!(
         "SELECT list.name, object.sql, part.name, part.coll FROM pragma_index_list({name}) AS list \
          JOIN pragma_index_xinfo(list.name) AS part \

@@ -1,7 +1,7 @@
 //! The spellings of SQLite. Its triggers are compared as text, so these must never change. Pure.
 
-use crate::outbox::dialect::{Syntax, coded, hyphenated};
 use crate::outbox::schema::TableColumn;
+use crate::outbox::syntax::{Syntax, coded, hyphenated};
 use crate::outbox::template::Format;
 
 pub(in crate::outbox) struct Sqlite;
@@ -37,10 +37,5 @@ impl Syntax for Sqlite {
 
     fn bytes(&self, text: &str) -> String {
         format!("CAST({text} AS BLOB)")
-    }
-
-    fn on_existing_id(&self, assignment: Option<&str>) -> String {
-        let action = assignment.map_or("NOTHING".to_owned(), |it| format!("UPDATE SET {it}"));
-        format!("ON CONFLICT (id) DO {action}")
     }
 }
