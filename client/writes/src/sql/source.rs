@@ -38,7 +38,7 @@ use store::LastReads;
 /// }
 ///
 /// let sink = SqlSink::connect("sqlite://app.db").await?;
-/// let table = SqlSource::new(sink, |&id: &i64| Row::new("users", [("id", id)])).whole_rows();
+/// let table = SqlSource::new(sink, |&id: &i64| Row::new("users", [("id", id)]));
 /// let cache = Cache::<i64, User>::builder("user").near_bytes(1 << 20).build()?;
 /// let users = cache.with_source(table);
 ///
@@ -66,8 +66,11 @@ use store::LastReads;
 /// A store writes all fields, and so overwrites the changes of others since the load. Apart from that, an unchanged field leaves
 /// its column as it is: if it may hold only a part of it, such as a struct of a document, the store reads the row first.
 /// It skips that read if all writable fields are plain: numbers, texts, decimals, UUIDs or times of chrono, without serde's
-/// conversions, in columns without a default like `now()`. If the read fails, or takes 2 s with `write_behind`, it writes the
-/// fields as they are, with a warning. A changed document is replaced as a whole.
+/// conversions, in columns without a default like `now()`. If the read fails, or takes 2 s with `write_behind`, the store is [not
+/// done](WriteError::NotDone). A changed document is replaced as a whole.
+///
+/// A store fails with [`WriteError::Rejected`] if the value omits a field, as `skip_serializing_if` and a flattened `None` do:
+/// its column would keep its old value. [`partial`](Self::partial) allows that.
 ///
 /// With [`with_pending`](Self::with_pending) or [`write_behind`](Self::write_behind), a loaded row includes its pending
 /// operations. Unless they only increase counters, it is cached for one second, because the database may reject them.
@@ -87,7 +90,6 @@ pub struct SqlSource<K> {
 /// The reaction to a stored value that lacks a field. Its column would keep its value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Omissions {
-    Warn,
     Refuse,
     Allow,
 }
@@ -125,13 +127,12 @@ impl<K> SqlSource<K> {
             read_only: Arc::default(),
             queue: Queue::Unused,
             loads_directly_in_outage: false,
-            omissions: Omissions::Warn,
+            omissions: Omissions::Refuse,
             last_reads: Arc::default(),
         }
     }
 
-    /// Makes a store fail with [`WriteError::Rejected`] if the value omits a field, as `skip_serializing_if` and a flattened
-    /// `None` do. By default, the column keeps its old value, with one warning.
+    /// Selects the default again, after [`Self::partial`]: a store fails if the value omits a field.
     #[must_use]
     pub fn whole_rows(self) -> Self {
         Self { omissions: Omissions::Refuse, ..self }
@@ -162,8 +163,8 @@ impl<K> SqlSource<K> {
     /// is acknowledged when it is replicated. All later loads include it.
     ///
     /// Values are checked against the types of their columns before. If the database has been unreachable since the start,
-    /// these are unknown, and a value with a text that is also valid JSON, such as `"17"`, is [not
-    /// accepted](WriteError::NotDone).
+    /// these are unknown, and a value is [not accepted](WriteError::NotDone) if it has a document, a
+    /// floating-point number, or a text that is also valid JSON, such as `"17"`.
     #[must_use]
     pub fn write_behind(self, writes: &Writes) -> Self {
         Self { queue: Queue::ReadAndWrite(writes.clone()), ..self }

@@ -30,7 +30,7 @@ fn users(app: &Application) -> SqlSource<i64> {
 }
 
 #[tokio::test]
-async fn a_field_that_is_not_serialized_gets_a_warning_or_an_error() {
+async fn a_field_that_is_not_serialized_is_an_error_unless_it_is_declared() {
     #[derive(Serialize, Deserialize)]
     struct Skipping {
         #[serde(skip_serializing_if = "Option::is_none")]
@@ -42,20 +42,17 @@ async fn a_field_that_is_not_serialized_gets_a_warning_or_an_error() {
         reset: Option<Skipping>,
     }
     for app in Application::both(USERS).await {
-        let log = Log::start();
         let clear = async |source: SqlSource<i64>| {
             let skipped = source.store(&1, &Skipping { token: None }).await;
             let flattened = source.store(&1, &Flattened { reset: None }).await;
             [skipped, flattened]
                 .map(|it| it.map_err(|error| error.to_string().contains("column token")))
         };
-        assert_eq!(clear(users(&app).whole_rows()).await, [Err(true); 2]);
-        assert_eq!(clear(users(&app).whole_rows().write_behind(&app.writes)).await, [Err(true); 2]);
-        assert_eq!(clear(users(&app).whole_rows().read_only(["token"])).await, [Ok(()); 2]);
+        assert_eq!(clear(users(&app)).await, [Err(true); 2]);
+        assert_eq!(clear(users(&app).write_behind(&app.writes)).await, [Err(true); 2]);
+        assert_eq!(clear(users(&app).partial().whole_rows()).await, [Err(true); 2]);
+        assert_eq!(clear(users(&app).read_only(["token"])).await, [Ok(()); 2]);
         assert_eq!(clear(users(&app).partial()).await, [Ok(()); 2]);
-        assert_eq!(log.count("not serialized"), 0);
-        assert_eq!(clear(users(&app)).await, [Ok(()); 2]);
-        assert_eq!(log.count("not serialized"), 1);
         assert_eq!(app.select("token", "users WHERE id = 1").await, "t");
     }
 }
@@ -152,16 +149,15 @@ async fn a_store_of_plain_fields_reads_no_row() {
     }
     let app = Application::postgres(
         "CREATE TABLE users (id bigserial PRIMARY KEY, note text, price numeric(9,2), total numeric(9,2), paid timestamptz); \
-         CREATE ROLE producer; GRANT SELECT ON scatterhoard_migrations TO producer",
+         CREATE ROLE producer",
     )
     .await;
-    let log = Log::start();
     let sink = app.connect("options[role]=producer").await;
     let source = SqlSource::new(sink, |&id| Ok(row("users", id))).write_behind(&app.writes);
     source.store(&0_i64, &Order::default()).await.unwrap();
-    assert_eq!(log.count("current row is unknown"), 0);
-    source.store(&0, &serde_json::json!({ "note": "any type" })).await.unwrap();
-    assert_eq!(log.count("current row is unknown"), 1);
+    let error =
+        source.partial().store(&0, &serde_json::json!({ "note": "any type" })).await.unwrap_err();
+    assert!(error.to_string().starts_with("not done: the current row is unknown"), "{error}");
 }
 
 #[tokio::test]

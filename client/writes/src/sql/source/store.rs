@@ -65,7 +65,15 @@ impl<K> SqlSource<K> {
         let Some(table) = table else {
             let is_whole = declared
                 .is_some_and(|names| names.iter().all(|it| !self.is_omitted(row, fields, it)));
-            if fields.is_ambiguous() || (self.omissions == Omissions::Refuse && !is_whole) {
+            // Such a field may hold only a part of its column.
+            let is_lossy = columns.iter().any(|(name, value)| {
+                matches!(value, Value::Json(_) | Value::Float(_))
+                    && !self.is_read_only(name.as_str())
+            });
+            if is_lossy
+                || fields.is_ambiguous()
+                || (self.omissions == Omissions::Refuse && !is_whole)
+            {
                 return Err(WriteError::NotDone("the types of the columns are unknown".to_owned()));
             }
             columns.retain(|(name, _)| !self.is_read_only(name.as_str()));
@@ -94,22 +102,11 @@ impl<K> SqlSource<K> {
                 .values()
                 .any(|it| self.is_writable(it) && self.is_omitted(row, fields, &it.name));
         if may_omit || !is_exact {
-            match self.current::<V>(row, &table).await {
-                Ok(Some(current)) => {
-                    self.check_omissions(row, fields, &table, current.fields.names())?;
-                    current.keep_unchanged(&mut columns, fields, &table);
-                }
-                Ok(None) => {}
-                Err(error) => {
-                    let is_needed = (may_omit && self.omissions == Omissions::Refuse)
-                        || quoted_document(&columns).is_some();
-                    if is_needed {
-                        return Err(WriteError::NotDone(format!(
-                            "the current row is unknown: {error}"
-                        )));
-                    }
-                    self.warn_unread(row, &error);
-                }
+            let unknown =
+                |error| WriteError::NotDone(format!("the current row is unknown: {error}"));
+            if let Some(current) = self.current::<V>(row, &table).await.map_err(unknown)? {
+                self.check_omissions(row, fields, &table, current.fields.names())?;
+                current.keep_unchanged(&mut columns, fields, &table);
             }
         }
         self.warn_quoted_document(row, &columns);
@@ -137,37 +134,18 @@ impl<K> SqlSource<K> {
         row: &Row<'_>,
         fields: &Fields,
         table: &Table,
-        names: impl Iterator<Item = &'a str>,
+        mut names: impl Iterator<Item = &'a str>,
     ) -> Result<(), WriteError> {
         let has_column =
             |name| table.column(name).is_ok_and(|it| it.name == name && self.is_writable(it));
-        for field in names.filter(|name| self.is_omitted(row, fields, name) && has_column(name)) {
-            match self.omissions {
-                Omissions::Refuse => {
-                    return Err(WriteError::Rejected(format!(
-                        "column {field} would keep its value, because the field is not serialized: \
-                         serialize it, or declare it with `read_only`"
-                    )));
-                }
-                Omissions::Warn
-                    if self.catalog().warnings.is_first(&["omitted", row.table(), field]) =>
-                {
-                    warn!(
-                        table = row.table(),
-                        field,
-                        "a field is not serialized, so its column keeps its value; \
-                     `whole_rows()` makes this an error, and `partial()` allows it"
-                    )
-                }
-                Omissions::Warn | Omissions::Allow => {}
+        match names.find(|name| self.is_omitted(row, fields, name) && has_column(name)) {
+            Some(field) if self.omissions == Omissions::Refuse => {
+                Err(WriteError::Rejected(format!(
+                    "column {field} would keep its value, because the field is not serialized: \
+                 serialize it, declare it with `read_only`, or allow this with `partial`"
+                )))
             }
-        }
-        Ok(())
-    }
-
-    fn warn_unread(&self, row: &Row<'_>, error: &Reason) {
-        if self.catalog().warnings.is_due(&["unread", row.table()]) {
-            warn!(table = row.table(), %error, "the current row is unknown, so a store drops what its fields cannot hold");
+            Some(_) | None => Ok(()),
         }
     }
 
