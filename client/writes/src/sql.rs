@@ -34,6 +34,7 @@ mod plain;
 mod plan;
 #[cfg(feature = "postgres")]
 mod postgres;
+mod primary;
 mod record;
 mod rejected;
 mod render;
@@ -65,6 +66,9 @@ pub use plain::{PlainKind, PlainSql};
 #[cfg(feature = "cache")]
 pub use source::{SqlSource, SqlSourceError};
 pub use table::{JsonRow, SqlTable};
+
+/// The size of a pool, unless its URL has `connection_limit`.
+const CONNECTIONS_MAX: u32 = 10;
 
 /// Writes batches to PostgreSQL, MySQL, MariaDB or SQLite, each in one transaction.
 ///
@@ -126,44 +130,66 @@ use with_database;
 impl SqlSink {
     /// Connects to a database, and creates the tables of [`Self::migrator`]. `url`: `postgres://…`, `mysql://…` or
     /// `sqlite://…`. If a server of MySQL does not use UTC, all calls fail until you set [`SqlOptions::time_zone`].
+    /// It opens up to 10 connections, or as many as `connection_limit` in the URL allows.
     ///
     /// # Errors
     /// The URL is invalid or of another database, the database cannot be reached, or its version or a setting is not supported.
     pub async fn connect(url: &str) -> Result<Self, Reason> {
-        let sink = Self::open(url).await?;
-        with_database!(sink, database => Dialect::warn_of_losses(&database.pool).await)?;
-        with_database!(sink, database => migrations::create_own_tables(&database.pool).await)?;
-        Ok(sink)
+        Self::open(url, |in_url| in_url.unwrap_or(CONNECTIONS_MAX)).await?.prepare(None).await
     }
 
-    async fn open(url: &str) -> Result<Self, Reason> {
+    /// Creates the tables, and applies the options.
+    async fn prepare(&self, options: Option<SqlOptions>) -> Result<Self, Reason> {
+        with_database!(self, database => Dialect::warn_of_losses(&database.pool).await)?;
+        with_database!(self, database => migrations::create_own_tables(&database.pool).await)?;
+        match (options, self.kind()) {
+            // Its default options may be refused, until the caller gives others.
+            (None, PlainKind::MySql) => Ok(self.clone()),
+            (options, _) => self.with_options(options.unwrap_or_default()).await,
+        }
+    }
+
+    /// `connections_max`: gets the limit in the URL.
+    async fn open(
+        url: &str,
+        connections_max: impl FnOnce(Option<u32>) -> u32,
+    ) -> Result<Self, Reason> {
         #[cfg(feature = "mysql")]
-        if let Some(options) = mysql::url::parse(url) {
-            let pool = Database::<sqlx::MySql>::connect(options?).await?;
+        if let Some(url) = mysql::url::parse(url) {
+            let url::Url { options, connection_limit, .. } = url?;
+            let pool = Database::<sqlx::MySql>::connect(options, connections_max(connection_limit))
+                .await?;
             mysql::settings::check_server(&pool).await?;
             let database = Database::with_default_options(pool).await;
             return Ok(Self { database: AnyDatabase::MySql(Arc::new(database)) });
         }
         #[cfg(feature = "postgres")]
         if let Some(url) = postgres::url::parse(url) {
-            let postgres::url::Url { options, schema } = url?;
-            let pool = Database::<sqlx::Postgres>::connect(options).await?;
-            let database = AnyDatabase::Postgres(Arc::new(Database::new(pool, Catalog::default())));
-            return Self { database }
-                .with_options(SqlOptions { last_schema: schema, ..SqlOptions::new() })
-                .await;
+            let url::Url { options, connection_limit, schema } = url?;
+            let pool =
+                Database::<sqlx::Postgres>::connect(options, connections_max(connection_limit))
+                    .await?;
+            let catalog = Catalog {
+                options: SqlOptions { url_schema: schema, ..SqlOptions::new() },
+                ..Catalog::default()
+            };
+            return Ok(Self {
+                database: AnyDatabase::Postgres(Arc::new(Database::new(pool, catalog))),
+            });
         }
         #[cfg(feature = "sqlite")]
         if url.starts_with("sqlite:") {
             let options: sqlx::sqlite::SqliteConnectOptions = url.parse()?;
             let file = options.get_filename().to_owned();
-            let pool = Database::<sqlx::Sqlite>::connect(options).await.map_err(|error| {
-                if file.exists() {
-                    return error;
-                }
-                format!("{error}: {} does not exist; ?mode=rwc creates a file", file.display())
-                    .into()
-            })?;
+            let pool = Database::<sqlx::Sqlite>::connect(options, connections_max(None))
+                .await
+                .map_err(|error| {
+                    if file.exists() {
+                        return error;
+                    }
+                    format!("{error}: {} does not exist; ?mode=rwc creates a file", file.display())
+                        .into()
+                })?;
             let database = AnyDatabase::Sqlite(Arc::new(Database::new(pool, Catalog::default())));
             return Ok(Self { database });
         }
@@ -179,9 +205,10 @@ impl SqlSink {
     #[cfg(feature = "postgres")]
     pub async fn postgres(pool: PgPool) -> Result<Self, MigrateError> {
         migrations::create_own_tables(&pool).await?;
-        Ok(Self {
-            database: AnyDatabase::Postgres(Arc::new(Database::new(pool, Catalog::default()))),
-        })
+        let catalog = sqlx::Postgres::catalog(&pool, SqlOptions::new())
+            .await
+            .map_err(MigrateError::Source)?;
+        Ok(Self { database: AnyDatabase::Postgres(Arc::new(Database::new(pool, catalog))) })
     }
 
     /// Uses an existing pool for SQLite, and creates the tables of [`Self::migrator`].
@@ -237,7 +264,8 @@ impl SqlSink {
     }
 
     /// The migrations that create the tables for receipts and replays. They are recorded in a table of their own,
-    /// [`MIGRATIONS_TABLE`], so they do not interfere with those of the application.
+    /// [`MIGRATIONS_TABLE`], so they do not interfere with those of the application. Unlike a sink, they never use the schema
+    /// `scatterhoard_writes` of PostgreSQL, so run them before the first sink starts.
     ///
     /// If the application has no right to create tables, run them as another user before. The application needs the rights
     /// to read these three tables, and to change `scatterhoard_batches` and `scatterhoard_replays`.

@@ -79,7 +79,7 @@ pub struct BatchCounts {
     pub statements: u64,
     /// Rows with changes to columns that had no effect, because the row does not exist.
     pub missing_rows: u64,
-    /// Rows whose changes or deletions had no effect, and that row-level security may hide.
+    /// Rows whose deletions had no effect, because of either a trigger or row-level security.
     pub possibly_hidden_rows: u64,
 }
 

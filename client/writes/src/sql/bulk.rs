@@ -56,7 +56,7 @@ impl<D: Bulk> Session<'_, D> {
             for item in items {
                 let table = match item.change {
                     Change::Statement { .. } => None,
-                    _ => Some(self.table(item.row.table()).await?),
+                    _ => Some(self.writable_table(item.row.table()).await?),
                 };
                 plan.push(item, table);
             }
@@ -69,7 +69,7 @@ impl<D: Bulk> Session<'_, D> {
         // A failure to end them comes first: it closes the connection.
         ended.and(written)?;
         if let Some((name, rows)) = new_rows {
-            let table = self.table(name).await?;
+            let table = self.writable_table(name).await?;
             if table.has_triggers {
                 return Err(one_by_one());
             }
@@ -267,7 +267,7 @@ impl<D: Bulk> Session<'_, D> {
         conflict: Conflict,
     ) -> Result<(), StatementError> {
         for rows in rows.chunks(ROWS_MAX) {
-            self.check_sequences(table, rows[0]);
+            self.check_new_row(table, rows[0])?;
             let (mut input, mut list) = (Input::new(rows.len()), Vec::new());
             for (index, (name, _)) in rows[0].iter().enumerate() {
                 let value = |row: &&TableRow| {

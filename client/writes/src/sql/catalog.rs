@@ -1,6 +1,6 @@
 //! Facts about the schema of the application, and their cache.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -24,22 +24,37 @@ pub(super) struct Catalog {
     pub(super) tables: Cached<Table>,
     /// Texts of statements with the types that their parameters need, by the text with the types of the values.
     pub(super) statements: Cached<String>,
+    /// PostgreSQL: the tables that each of these texts changes.
+    pub(super) targets: Cached<Vec<Target>>,
+    /// PostgreSQL: the time zone of the database if it differs from that of the sessions, under an empty key.
+    pub(super) other_zone: Cached<Option<String>>,
     pub(super) options: SqlOptions,
     /// The statements for the options that follow each `BEGIN`, each after a semicolon.
     pub(super) settings: String,
     /// The same, only for transactions that write.
     pub(super) write_settings: String,
-    /// The schema of the tables of this crate and a dot, if the options put another one before it.
+    /// The schema of the tables of this crate and a dot, unless the search path finds them.
     pub(super) own_prefix: String,
     pub(super) warnings: Warnings,
 }
 
 impl Catalog {
-    /// Called after a rejection, because the schema may have changed.
     pub(super) fn expire(&self) {
         self.tables.expire();
         self.statements.expire();
+        self.targets.expire();
+        self.other_zone.expire();
     }
+}
+
+/// A table that a statement changes.
+#[derive(Debug)]
+pub(super) struct Target {
+    /// With its schema.
+    pub(super) table: String,
+    /// False if it only adds rows.
+    pub(super) matches_rows: bool,
+    pub(super) may_add_rows: bool,
 }
 
 #[derive(Debug)]
@@ -78,14 +93,18 @@ pub(super) struct Table {
     /// With quotes.
     pub(super) name: String,
     pub(super) columns: HashMap<String, ColumnType>,
+    /// A text for each column that changes with its type. Empty for SQLite, which rounds nothing.
+    pub(super) column_types: BTreeSet<String>,
     /// True if the names of columns ignore case. Those in `columns` are in lower case then.
     pub(super) has_caseless_names: bool,
     /// SQLite: the type for other names, such as `rowid`.
     pub(super) other_columns: Option<ColumnType>,
     /// MySQL: the columns of each.
     pub(super) unique_indexes: Vec<Vec<String>>,
-    /// The reason for which a rollback may not undo a write.
+    /// The reason for which any write could be wrong.
     pub(super) refusal: Option<String>,
+    /// PostgreSQL: the reason for which the defaults of [local times](ColumnType::has_local_default) would be wrong.
+    pub(super) zone_refusal: Option<String>,
     /// True if code runs for each row, and so sees the order of the rows.
     pub(super) has_triggers: bool,
     /// True if a deletion changes rows that refer to this table.
@@ -142,6 +161,16 @@ pub(super) struct ColumnType {
 }
 
 impl ColumnType {
+    /// Returns true if it holds dates or times without a zone.
+    pub(super) fn is_local(&self) -> bool {
+        matches!(self.kind, Kind::LocalTimestamp | Kind::LocalTime | Kind::Date)
+    }
+
+    /// Returns true if its default may depend on the time zone of the session.
+    pub(super) fn has_local_default(&self) -> bool {
+        self.is_local() && self.default == ColumnDefault::Computed
+    }
+
     /// Returns true for a date with a time of day.
     pub(super) fn is_timestamp(&self) -> bool {
         matches!(self.kind, Kind::LocalTimestamp | Kind::Timestamp)

@@ -1,5 +1,6 @@
 //! The connections to a database, and the failures of their transactions.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -21,20 +22,30 @@ const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for one more attempt to connect, which shows why the pool has none.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
 
+const POOL_IN_USE: &str = "no connection of the pool became free in time";
+
+/// The start of all errors of rustls for a certificate.
+const INVALID_CERTIFICATE: &str = "invalid peer certificate";
+
 /// Parts of the errors of rustls for certificates that libpq accepts: that of a CA, one of version 1, and one with the host
 /// only in its common name. sqlx takes no other verifier, and does not export the type of these errors.
 const CERTIFICATE_ERRORS: [&str; 3] =
     ["CaUsedAsEndEntity", "UnsupportedCertVersion", "not valid for any names"];
 
-const CERTIFICATE_REMEDY: &str = "the server's certificate must have version 3, CA:FALSE, and for verify-full a \
+const CERTIFICATE_REMEDY: &str = "the server's certificate must have version 3, CA:FALSE, and its host as a \
     subjectAltName. Replace a self-signed one, in the server and in the sslrootcert of all clients, by that of \
     `openssl req -x509 -days 3650 -key server.key -out new.crt -subj /CN=HOST -addext subjectAltName=DNS:HOST \
     -addext basicConstraints=CA:FALSE`";
+
+const WEAKER_MODE: &str = "every check of a certificate includes the host. To encrypt without identifying the server, replace \
+    all parameters for TLS by sslmode=no-verify, or for MySQL by ssl-mode=REQUIRED";
 
 /// A pool of connections to one database.
 #[derive(Debug)]
 pub(super) struct Database<D: Dialect> {
     pub(super) pool: Pool<D>,
+    /// The connections of the pool that are in use. Its own size includes attempts to connect.
+    used_count: Arc<AtomicU32>,
     pub(super) catalog: Catalog,
     pub(super) batches: Batches,
     /// The error of all calls: an option is missing, or the file was replaced. Rejected: opening the new file, which may be half
@@ -109,6 +120,7 @@ impl From<Failure> for SinkError {
 pub(super) struct ConnectionGuard<D: Dialect> {
     pub(super) connection: PoolConnection<D>,
     is_usable: bool,
+    used_count: Arc<AtomicU32>,
 }
 
 impl<D: Dialect> ConnectionGuard<D> {
@@ -125,6 +137,7 @@ impl<D: Dialect> ConnectionGuard<D> {
 
 impl<D: Dialect> Drop for ConnectionGuard<D> {
     fn drop(&mut self) {
+        self.used_count.fetch_sub(1, Ordering::Relaxed);
         if D::IS_REMOTE && !self.is_usable {
             self.connection.close_on_drop();
         }
@@ -133,7 +146,13 @@ impl<D: Dialect> Drop for ConnectionGuard<D> {
 
 impl<D: Dialect> Database<D> {
     pub(super) fn new(pool: Pool<D>, catalog: Catalog) -> Self {
-        Self { pool, catalog, batches: Batches::default(), refusal: OnceLock::new() }
+        Self {
+            pool,
+            used_count: Arc::default(),
+            catalog,
+            batches: Batches::default(),
+            refusal: OnceLock::new(),
+        }
     }
 
     /// For a database that may need an option. Its calls then fail, except [`Self::with_options`].
@@ -147,14 +166,19 @@ impl<D: Dialect> Database<D> {
     }
 
     pub(super) async fn with_options(&self, mut options: SqlOptions) -> Result<Arc<Self>, Reason> {
-        options.last_schema =
-            options.last_schema.or_else(|| self.catalog.options.last_schema.clone());
-        Ok(Arc::new(Self::new(self.pool.clone(), D::catalog(&self.pool, options).await?)))
+        options.url_schema.clone_from(&self.catalog.options.url_schema);
+        options.schema = options.schema.or_else(|| options.url_schema.clone());
+        let other = Self::new(self.pool.clone(), D::catalog(&self.pool, options).await?);
+        Ok(Arc::new(Self { used_count: Arc::clone(&self.used_count), ..other }))
     }
 
-    pub(super) async fn connect(options: Options<D>) -> Result<Pool<D>, Reason> {
+    pub(super) async fn connect(
+        options: Options<D>,
+        connections_max: u32,
+    ) -> Result<Pool<D>, Reason> {
         let shared = Arc::new(options.clone());
-        let pool = D::pool_options().acquire_timeout(ACQUIRE_TIMEOUT);
+        let pool =
+            D::pool_options().max_connections(connections_max).acquire_timeout(ACQUIRE_TIMEOUT);
         let pool = pool.after_connect(move |connection, _| {
             let options = Arc::clone(&shared);
             Box::pin(async move { D::set_up(connection, &options).await })
@@ -162,7 +186,8 @@ impl<D: Dialect> Database<D> {
         match Box::pin(pool.connect_with(options.clone())).await {
             Err(error)
                 if matches!(error, sqlx::Error::PoolTimedOut)
-                    || needs_other_certificate(&error) =>
+                    || message(&error).contains(INVALID_CERTIFICATE)
+                    || D::login_remedy(&error, &options).is_some() =>
             {
                 Err(connection_error::<D>(error, &options).await.into())
             }
@@ -177,13 +202,35 @@ impl<D: Dialect> Database<D> {
         match acquire(&self.pool).await {
             Ok(mut connection) => {
                 self.check_file(&mut connection).await?;
-                Ok(ConnectionGuard { connection, is_usable: false })
+                self.used_count.fetch_add(1, Ordering::Relaxed);
+                Ok(ConnectionGuard {
+                    connection,
+                    is_usable: false,
+                    used_count: Arc::clone(&self.used_count),
+                })
+            }
+            // One more attempt would exceed the limit.
+            Err(sqlx::Error::PoolTimedOut) if self.is_in_full_use() => {
+                Err(SinkError::Unavailable(POOL_IN_USE.to_owned()))
             }
             Err(error) => {
                 let options = self.pool.connect_options();
                 Err(SinkError::Unavailable(connection_error::<D>(error, &options).await))
             }
         }
+    }
+
+    fn is_in_full_use(&self) -> bool {
+        self.used_count.load(Ordering::Relaxed) >= self.pool.options().get_max_connections()
+    }
+
+    /// Called after a rejection, because the schema may have changed.
+    pub(super) async fn expire(
+        &self,
+        connection: &mut D::Connection,
+    ) -> Result<(), StatementError> {
+        self.catalog.expire();
+        D::forget_statements(connection).await.map_err(StatementError::unavailable)
     }
 
     async fn check_file(&self, connection: &mut D::Connection) -> Result<(), StatementError> {
@@ -212,6 +259,7 @@ impl<D: Dialect> Database<D> {
     ) -> Result<Session<'a, D>, StatementError> {
         let begin = [D::BEGIN, &self.catalog.write_settings, settings].concat();
         let mut session = Session::<D>::begin(connection, &self.catalog, &begin).await?;
+        session.guard_writes().await?;
         // Again: it may have waited for the lock of the process that has replaced the file.
         self.check_file(session.connection()).await?;
         Ok(session)
@@ -235,18 +283,20 @@ async fn connection_error<D: Dialect>(error: sqlx::Error, options: &Options<D>) 
     let reason = match error {
         sqlx::Error::PoolTimedOut if D::IS_REMOTE => {
             match timeout(DIAGNOSIS_TIMEOUT, Box::pin(options.connect())).await {
-                Ok(Ok(_)) => "no connection of the pool became free in time".to_owned(),
+                Ok(Ok(_)) => POOL_IN_USE.to_owned(),
                 Ok(Err(error)) => message(&error),
                 Err(_) => "the server does not answer".to_owned(),
             }
         }
-        error if needs_other_certificate(&error) => format!("{error}; {CERTIFICATE_REMEDY}"),
-        error => message(&error),
+        error => D::login_remedy(&error, options)
+            .map_or(message(&error), |it| format!("{}; {it}", message(&error))),
     };
-    format!("{}: {reason}", D::address(options))
-}
-
-fn needs_other_certificate(error: &sqlx::Error) -> bool {
-    let text = error.to_string();
-    CERTIFICATE_ERRORS.iter().any(|part| text.contains(part))
+    let mut text = format!("{}: {reason}", D::address(options));
+    if CERTIFICATE_ERRORS.iter().any(|part| reason.contains(part)) {
+        text += &format!("; {CERTIFICATE_REMEDY}");
+    }
+    if reason.contains(INVALID_CERTIFICATE) {
+        text += &format!("; {WEAKER_MODE}");
+    }
+    text
 }

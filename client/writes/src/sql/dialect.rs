@@ -1,5 +1,7 @@
 //! Differences between the databases. Each has a module with all SQL that only it understands.
 
+use std::collections::BTreeSet;
+
 use scatterhoard_pending::{ColumnChange, Value};
 use sqlx::error::DatabaseError;
 use sqlx::pool::PoolOptions;
@@ -51,6 +53,10 @@ pub(super) trait Dialect: Database {
     const FOR_UPDATE: &'static str;
     /// True for a server, whose connections can hang. An embedded database may exist only in its connection.
     const IS_REMOTE: bool;
+    /// A query that returns a row on a replica, or on a server that was made read-only.
+    const READ_ONLY: Option<&'static str> = None;
+    /// True if some accounts can write to such a server.
+    const CAN_IGNORE_READ_ONLY: bool = false;
     /// True if a rollback also undoes changes of the schema.
     const HAS_TRANSACTIONAL_DDL: bool = true;
     /// Encloses names.
@@ -88,6 +94,11 @@ pub(super) trait Dialect: Database {
 
     /// The location of the database, for errors. Without a password.
     fn address(options: &Options<Self>) -> String;
+
+    /// Advice for a refused login whose password may be right.
+    fn login_remedy(_error: &sqlx::Error, _options: &Options<Self>) -> Option<&'static str> {
+        None
+    }
 
     /// Returns true if a new connection would not open the files of this one. The first call records some of them.
     fn is_replaced(
@@ -242,6 +253,22 @@ pub(super) trait Dialect: Database {
         name: &str,
     ) -> impl Future<Output = Result<Table, StatementError>> + Send;
 
+    /// The current value of [`Table::column_types`]. It is much cheaper than [`Self::table`].
+    fn column_types(
+        _connection: &mut Self::Connection,
+        _name: &str,
+        _table: &Table,
+    ) -> impl Future<Output = Result<BTreeSet<String>, sqlx::Error>> + Send {
+        std::future::ready(Ok(BTreeSet::new()))
+    }
+
+    /// Forgets the statements that a connection has prepared. They may have the former types of columns.
+    fn forget_statements(
+        _connection: &mut Self::Connection,
+    ) -> impl Future<Output = Result<(), sqlx::Error>> + Send {
+        std::future::ready(Ok(()))
+    }
+
     /// Returns true if policies of a table apply to this user.
     fn has_row_security(
         _connection: &mut Self::Connection,
@@ -263,6 +290,22 @@ pub(super) trait Dialect: Database {
         _sql: &str,
     ) -> impl Future<Output = Result<(), StatementError>> + Send {
         std::future::ready(Ok(()))
+    }
+
+    /// Refuses an executed statement of the application whose effect may differ from that in the application's own session.
+    fn check_executed(
+        _session: &mut Session<'_, Self>,
+        _statement: Rendered<'_>,
+        _rows_count: u64,
+    ) -> impl Future<Output = Result<(), StatementError>> + Send {
+        std::future::ready(Ok(()))
+    }
+
+    /// Returns true if the tables of this crate are in a schema of their own, where it creates those of a new installation.
+    fn use_own_schema(
+        _pool: &Pool<Self>,
+    ) -> impl Future<Output = Result<bool, sqlx::Error>> + Send {
+        std::future::ready(Ok(false))
     }
 
     /// Checks the constraints that are otherwise checked by the commit. They remain deferred.

@@ -9,7 +9,7 @@ use super::record::from_record;
 use super::session::{Session, Write};
 use super::statement_error::StatementError;
 use super::{AnyDatabase, SqlSink, with_database};
-use crate::{Statement, WriteError};
+use crate::{SinkError, Statement, WriteError};
 
 /// A direct write.
 #[derive(Clone, Copy)]
@@ -100,7 +100,7 @@ impl<D: Dialect> Database<D> {
         let mut guard = self.acquire().await?;
         let mut result = self.run_once(&mut guard.connection, direct).await;
         if let Err(Failure::Rejected(..)) = result {
-            self.catalog.expire();
+            self.expire(&mut guard.connection).await.map_err(SinkError::from)?;
             if let Direct::Put(..) = direct {
                 // With the current schema.
                 result = self.run_once(&mut guard.connection, direct).await;
@@ -122,6 +122,7 @@ impl<D: Dialect> Database<D> {
     ) -> Result<(u64, Vec<T>), Failure> {
         let mut session = self.begin(connection).await?;
         let (count, records) = session.run(direct).await?;
+        session.check_column_types().await?;
         let rows: Result<Vec<T>, _> =
             records.iter().map(|it| from_record(it, &self.catalog.options)).collect();
         let rows = rows.map_err(|error| StatementError::Rejected(error.to_string()))?;
@@ -139,7 +140,9 @@ impl<D: Dialect> Session<'_, D> {
             Direct::Query(statement) => {
                 let values = self.parameters(&statement.parameters);
                 let statement = self.render_statement(&statement.sql, &values).await?;
-                (0, self.fetch_records(statement).await?)
+                let records = self.fetch_records(statement.clone()).await?;
+                D::check_executed(self, statement, records.len() as u64).await?;
+                (0, records)
             }
             Direct::Put(row, changes) => {
                 self.write(Write::Changes(row, changes)).await?;

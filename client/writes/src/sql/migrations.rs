@@ -8,12 +8,13 @@ use std::time::Duration;
 
 use scatterhoard_pending::Value;
 use sqlx::migrate::{Migrate, MigrateError, Migration, MigrationType, Migrator};
-use sqlx::{Pool, SqlSafeStr as _};
+use sqlx::{Pool, SqlSafeStr as _, Transaction};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::database::acquire;
 use super::dialect::Dialect;
+use super::primary::{READ_ONLY, is_read_only};
 use super::render::{Rendered, render};
 use super::statement_error::message;
 
@@ -61,6 +62,9 @@ pub(super) async fn create_own_tables<D: Dialect>(pool: &Pool<D>) -> Result<(), 
 where
     D::Connection: Migrate,
 {
+    if D::use_own_schema(pool).await? {
+        return Ok(());
+    }
     let mut migrations: Vec<_> = migrator(D::MIGRATIONS).iter().cloned().collect();
     let mut is_complete = true;
     for (migration, OwnMigration { table, .. }) in migrations.iter_mut().zip(D::MIGRATIONS) {
@@ -72,8 +76,12 @@ where
         }
     }
     match migrate(pool, &Migrator::with_migrations(migrations), MIGRATIONS_TABLE).await {
-        // The user may not add the records.
-        Err(MigrateError::Execute(sqlx::Error::Database(_))) if is_complete => Ok(()),
+        // The user may not add the records, or the server is read-only.
+        Err(MigrateError::Execute(sqlx::Error::Database(_) | sqlx::Error::Configuration(_)))
+            if is_complete =>
+        {
+            Ok(())
+        }
         Ok(_) if !is_complete => Ok(create_dropped_tables(pool).await?),
         result => result.map(drop),
     }
@@ -83,6 +91,9 @@ where
 /// the way of a restore.
 async fn create_dropped_tables<D: Dialect>(pool: &Pool<D>) -> Result<(), sqlx::Error> {
     let mut connection = acquire(pool).await?;
+    if is_read_only::<D>(&mut connection).await? {
+        return Ok(());
+    }
     for OwnMigration { description, table, sql, .. } in D::MIGRATIONS {
         if !D::has_table(&mut connection, table).await? {
             match D::execute_text(&mut connection, sql).await {
@@ -114,15 +125,11 @@ where
         return Ok(versions);
     }
     transaction.rollback().await?;
-    let mut has_waited = false;
     loop {
-        let Some(mut transaction) = D::begin_migration(pool).await? else {
-            if !std::mem::replace(&mut has_waited, true) {
-                info!("waiting for the migrations of another process");
-            }
-            sleep(LOCK_PAUSE).await;
-            continue;
-        };
+        let mut transaction = lock(pool).await?;
+        if is_read_only::<D>(&mut transaction).await? {
+            return Err(sqlx::Error::Configuration(READ_ONLY.into()).into());
+        }
         transaction.ensure_migrations_table(table).await?;
         let Some(migration) = next::<D>(&mut transaction, &migrations, table).await? else {
             return Ok(versions);
@@ -148,6 +155,22 @@ where
         }
         transaction.commit().await?;
         versions.push(version);
+    }
+}
+
+/// Starts a transaction that excludes other migrations.
+pub(super) async fn lock<D: Dialect>(
+    pool: &Pool<D>,
+) -> Result<Transaction<'static, D>, sqlx::Error> {
+    let mut has_waited = false;
+    loop {
+        if let Some(transaction) = D::begin_migration(pool).await? {
+            return Ok(transaction);
+        }
+        if !std::mem::replace(&mut has_waited, true) {
+            info!("waiting for the migrations of another process");
+        }
+        sleep(LOCK_PAUSE).await;
     }
 }
 

@@ -3,13 +3,15 @@
 //! Rows are written one by one. In one statement, two spellings of a key would lose an addition, and triggers, which a worker
 //! may not see, would get the rows in another order.
 
+use std::collections::BTreeSet;
+
 use scatterhoard_pending::{ColumnChange, Json, Value};
 use sqlx::error::DatabaseError;
 use sqlx::mysql::{MySqlArguments, MySqlConnectOptions, MySqlPoolOptions};
 use sqlx::query::Query;
 use sqlx::{
-    Arguments as _, AssertSqlSafe, Column as _, Executor as _, MySql, MySqlConnection, MySqlPool,
-    Row as _, Transaction,
+    Arguments as _, AssertSqlSafe, Column as _, Connection as _, Executor as _, MySql,
+    MySqlConnection, MySqlPool, Row as _, Transaction,
 };
 
 use super::batches::Locking;
@@ -45,6 +47,9 @@ impl Dialect for MySql {
     const WAIT_BRIEFLY: &'static str = "; SET innodb_lock_wait_timeout = 1";
     const FOR_UPDATE: &'static str = " FOR UPDATE";
     const IS_REMOTE: bool = true;
+    const READ_ONLY: Option<&'static str> =
+        Some("SELECT 1 FROM DUAL WHERE @@read_only OR @@innodb_read_only");
+    const CAN_IGNORE_READ_ONLY: bool = true;
     const HAS_TRANSACTIONAL_DDL: bool = false;
     const QUOTE: char = '`';
     // Even `utf8mb4_bin` ignores spaces at the end, so the keys are bytes. The table can exist without its record.
@@ -84,6 +89,13 @@ impl Dialect for MySql {
             Some(path) => path.display().to_string(),
             None => format!("{}:{}", options.get_host(), options.get_port()),
         }
+    }
+
+    /// On a socket, the server expects a plain password, which sqlx sends only with TLS.
+    fn login_remedy(error: &sqlx::Error, options: &MySqlConnectOptions) -> Option<&'static str> {
+        let is_denied = error.as_database_error()?.code()? == "28000";
+        (is_denied && options.get_socket().is_some())
+            .then_some("on a socket without TLS, caching_sha2_password also refuses the right password, so use TCP or TLS")
     }
 
     fn classify(error: &dyn DatabaseError) -> fn(String) -> StatementError {
@@ -231,6 +243,18 @@ impl Dialect for MySql {
         name: &str,
     ) -> Result<Table, StatementError> {
         types::table(connection, &catalog.options, name).await
+    }
+
+    async fn column_types(
+        connection: &mut MySqlConnection,
+        name: &str,
+        _table: &Table,
+    ) -> Result<BTreeSet<String>, sqlx::Error> {
+        types::column_types(connection, name).await
+    }
+
+    async fn forget_statements(connection: &mut MySqlConnection) -> Result<(), sqlx::Error> {
+        connection.clear_cached_statements().await
     }
 
     async fn with_parameter_types(

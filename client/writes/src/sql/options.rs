@@ -9,9 +9,9 @@
 #[must_use]
 pub struct SqlOptions {
     pub(super) schema: Option<String>,
-    /// From the URL: searched after the other schemas.
+    /// The default of `schema`.
     #[serde(skip)]
-    pub(super) last_schema: Option<String>,
+    pub(super) url_schema: Option<String>,
     pub(super) time_zone: Option<String>,
     #[serde(rename = "sqlite_times")]
     pub(super) has_sqlite_times: bool,
@@ -28,14 +28,15 @@ impl SqlOptions {
     }
 
     /// PostgreSQL: names of tables without a schema mean those in this one, and statements search it first. Receipts and
-    /// migrations stay where they are.
+    /// migrations stay where they are. Default: `schema` or `currentSchema` in the URL.
     pub fn schema(self, name: impl Into<String>) -> Self {
         Self { schema: Some(name.into()), ..self }
     }
 
     /// PostgreSQL: the time zone of columns of the type `timestamp` and of their defaults, such as `Europe/Berlin`. Default:
     /// UTC. A [`Value::Timestamp`](crate::Value::Timestamp) is converted to it. Texts and fields for such columns must be
-    /// local times, without an offset.
+    /// local times, without an offset. If the database has another zone, writes that could call `now()` for such a column
+    /// need this option.
     ///
     /// MySQL: the same for `DATETIME` and `TIMESTAMP`, also as an offset such as `+02:00`. It is required unless the server
     /// uses UTC.
@@ -56,7 +57,7 @@ impl SqlOptions {
     }
 
     /// PostgreSQL: sets `row_security = off` for writes. If a policy applies to the user, batches then wait with an error,
-    /// instead of missing the rows that it hides.
+    /// instead of rejecting the operations that match no row.
     pub fn row_security_off(self) -> Self {
         Self { is_row_security_off: true, ..self }
     }

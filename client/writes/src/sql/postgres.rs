@@ -3,6 +3,7 @@
 //! No prepared statement outlives its transaction. sqlx numbers their names for each connection, so behind a pooler, an old
 //! name can stand for the statement of another client, which would then be executed with the values of this one.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use scatterhoard_pending::{ColumnChange, Json, Value};
@@ -30,11 +31,14 @@ use super::values::{timestamp, value};
 use crate::{Reason, SqlOptions};
 
 mod locks;
+mod own_schema;
 mod parameters;
 mod settings;
+mod targets;
 mod time_texts;
 mod types;
 pub(super) mod url;
+mod zones;
 
 /// Makes the texts of floating-point numbers exact, and those of bytes hexadecimal, whatever the server's settings are.
 macro_rules! set_formats {
@@ -89,6 +93,9 @@ impl Dialect for Postgres {
     );
     const FOR_UPDATE: &'static str = " FOR NO KEY UPDATE OF target";
     const IS_REMOTE: bool = true;
+    const READ_ONLY: Option<&'static str> = Some(
+        "SELECT '' WHERE pg_is_in_recovery() OR current_setting('default_transaction_read_only')::boolean",
+    );
 
     fn address(options: &PgConnectOptions) -> String {
         match options.get_socket() {
@@ -297,17 +304,41 @@ impl Dialect for Postgres {
         name: &str,
     ) -> Result<Table, StatementError> {
         let error = StatementError::new::<Self>;
-        let table = types::table(connection, &catalog.options, name).await.map_err(error)?;
-        settings::check_table(connection, catalog, name, &table).await.map_err(error)?;
+        let mut table = types::table(connection, &catalog.options, name).await.map_err(error)?;
+        zones::check_table(connection, catalog, &mut table).await.map_err(error)?;
         Ok(table)
     }
 
+    async fn column_types(
+        connection: &mut PgConnection,
+        _name: &str,
+        table: &Table,
+    ) -> Result<BTreeSet<String>, sqlx::Error> {
+        types::column_types(connection, table).await
+    }
+
+    /// A view counts if the policies of one of its tables would apply.
     async fn has_row_security(
         connection: &mut PgConnection,
         table: &Table,
     ) -> Result<bool, sqlx::Error> {
-        const SELECT: &str = "SELECT row_security_active($1::regclass)";
+        const SELECT: &str = "WITH RECURSIVE tables (id) AS (SELECT $1::regclass::oid UNION SELECT refobjid FROM tables \
+            JOIN pg_rewrite ON ev_class = id AND ev_type = '1' \
+            JOIN pg_depend ON classid = pg_rewrite.tableoid AND objid = pg_rewrite.oid AND refclassid = 'pg_class'::regclass) \
+            SELECT bool_or(row_security_active(id)) FROM tables";
         settings::fetch_one(connection, SELECT, &[&table.name]).await?.try_get(0)
+    }
+
+    async fn check_executed(
+        session: &mut Session<'_, Self>,
+        statement: Rendered<'_>,
+        rows_count: u64,
+    ) -> Result<(), StatementError> {
+        session.check_targets(statement, rows_count).await
+    }
+
+    async fn use_own_schema(pool: &PgPool) -> Result<bool, sqlx::Error> {
+        own_schema::install(pool).await
     }
 
     async fn with_parameter_types(

@@ -12,7 +12,7 @@ pub(super) struct Template {
 }
 
 /// A statement for the driver, and the values that it binds.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Rendered<'a> {
     pub(super) sql: String,
     pub(super) values: Vec<&'a Value>,

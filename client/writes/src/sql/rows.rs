@@ -90,25 +90,22 @@ impl<D: Dialect> Session<'_, D> {
         let exists = (has_row_security || table.has_triggers)
             && self.select(table, row, &[], "").await?.is_some();
         // With the lock, the policies for updates apply. No statement shows those for deletions.
-        let is_refused = exists
-            && has_row_security
-            && (!can_skip
+        let is_refused = has_row_security
+            && (!exists
+                || !can_skip
                 || (!is_deletion && self.select(table, row, &[], D::FOR_UPDATE).await?.is_none()));
         if is_refused {
-            let error =
-                format!("row-level security of table {} does not allow the change", table.name);
-            return Err(StatementError::Rejected(error));
+            return Err(hidden_row(table));
         }
         self.counts.missing_rows += u64::from(!is_deletion);
-        self.counts.possibly_hidden_rows += u64::from(has_row_security && (is_deletion || !exists));
-        let cause = match (exists, has_row_security) {
+        self.counts.possibly_hidden_rows += u64::from(has_row_security && is_deletion);
+        let cause = match exists {
             // SQLite does not count the changes of a view.
-            (true, _) if !D::IS_REMOTE => return Ok(()),
-            (true, _) => "a trigger, a rule or row-level security has skipped it",
-            (false, true) => "its row does not exist, or row-level security hides it",
-            (false, false) if table.is_view => "its row does not exist, or the view hides it",
-            (false, false) if is_deletion || self.origin != Origin::Queue => return Ok(()),
-            (false, false) => "its row does not exist",
+            true if !D::IS_REMOTE => return Ok(()),
+            true => "a trigger, a rule or row-level security has skipped it",
+            false if table.is_view => "its row does not exist, or the view hides it",
+            false if is_deletion || self.origin != Origin::Queue => return Ok(()),
+            false => "its row does not exist",
         };
         if self.catalog.warnings.is_due(&[cause, row.table()]) {
             warn!(table = row.table(), "an operation changed no row: {cause}");
@@ -132,8 +129,17 @@ impl<D: Dialect> Session<'_, D> {
         Ok(rows.pop())
     }
 
-    /// Logs once that a new row has a value which its sequence may return later.
-    pub(super) fn check_sequences(&self, table: &Table, row: &TableRow) {
+    /// Fails if a default would be in the wrong time zone. Logs once that the row has a value which its sequence may return later.
+    pub(super) fn check_new_row(
+        &self,
+        table: &Table,
+        row: &TableRow,
+    ) -> Result<(), StatementError> {
+        let needs_zone = || {
+            let mut local = table.columns.values().filter(|it| it.has_local_default());
+            local.any(|it| row.iter().all(|(name, _)| name.as_str() != it.name))
+        };
+        self.refuse_if(table.zone_refusal.as_ref().filter(|_| needs_zone()))?;
         for (name, _) in row {
             if table.column(name.as_str()).is_ok_and(|it| it.default == ColumnDefault::Sequence)
                 && self.catalog.warnings.is_first(&["sequence", &table.name, name.as_str()])
@@ -146,6 +152,7 @@ impl<D: Dialect> Session<'_, D> {
                 );
             }
         }
+        Ok(())
     }
 
     /// Creates the row if it does not exist. The update comes first: an `INSERT` would need a value for each `NOT NULL`
@@ -173,7 +180,7 @@ impl<D: Dialect> Session<'_, D> {
         columns: &TableRow,
         conflict: Conflict,
     ) -> Result<(), StatementError> {
-        self.check_sequences(table, columns);
+        self.check_new_row(table, columns)?;
         let (mut insert, mut placeholders) = (Template::default(), Vec::new());
         for (name, value) in columns {
             placeholders.push(bind::<D>(&mut insert, table, name, value.clone(), Usage::Stored)?);
@@ -474,6 +481,15 @@ fn is_one(rows_count: u64) -> Result<bool, StatementError> {
         1 => Ok(true),
         2.. => Err(ambiguous_key()),
     }
+}
+
+/// Nothing tells a hidden row from a missing one.
+pub(super) fn hidden_row(table: &Table) -> StatementError {
+    StatementError::Rejected(format!(
+        "no row was changed: it does not exist, or row-level security of table {} keeps this role from it; \
+         give the role a policy, or BYPASSRLS",
+        table.name
+    ))
 }
 
 pub(super) fn ambiguous_key() -> StatementError {

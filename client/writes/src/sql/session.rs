@@ -57,6 +57,10 @@ pub(super) struct Session<'a, D: Dialect> {
     transaction: Transaction<'a, D>,
     pub(super) catalog: &'a Catalog,
     pub(super) origin: Origin,
+    /// A server that ignores `read_only` for this account would also commit what began before a switchover.
+    pub(super) commits_on_primary_only: bool,
+    /// Those whose definitions this transaction has relied on for writes, by name.
+    written_tables: BTreeMap<String, Arc<Table>>,
     /// See [`Dialect::execute_repeated`].
     is_repeating: bool,
     /// The results of [`Self::has_row_security`], by table.
@@ -78,6 +82,8 @@ impl<'a, D: Dialect> Session<'a, D> {
             transaction,
             catalog,
             origin: Origin::Caller,
+            commits_on_primary_only: false,
+            written_tables: BTreeMap::new(),
             is_repeating: false,
             row_security: HashMap::new(),
             counts: BatchCounts::default(),
@@ -85,7 +91,10 @@ impl<'a, D: Dialect> Session<'a, D> {
     }
 
     /// After [`StatementError::Unavailable`], the outcome is unknown.
-    pub(super) async fn commit(self) -> Result<BatchCounts, StatementError> {
+    pub(super) async fn commit(mut self) -> Result<BatchCounts, StatementError> {
+        if self.commits_on_primary_only {
+            self.check_primary().await?;
+        }
         self.transaction.commit().await.map_err(StatementError::new::<D>)?;
         Ok(self.counts)
     }
@@ -108,10 +117,33 @@ impl<'a, D: Dialect> Session<'a, D> {
         name: &str,
     ) -> Result<Arc<Table>, StatementError> {
         let table = self.table(name).await?;
-        let Some(refusal) = &table.refusal else { return Ok(table) };
+        self.refuse_if(table.refusal.as_ref())?;
+        if !self.written_tables.contains_key(name) {
+            self.written_tables.insert(name.to_owned(), Arc::clone(&table));
+        }
+        Ok(table)
+    }
+
+    /// Lets operations wait until the user has removed the reason.
+    pub(super) fn refuse_if(&self, refusal: Option<&String>) -> Result<(), StatementError> {
+        let Some(refusal) = refusal else { return Ok(()) };
         // The next attempt finds a repair at once.
         self.catalog.expire();
         Err(StatementError::Missing(refusal.clone()))
+    }
+
+    /// Fails if values were checked against outdated types: the server may have rounded them. Call it after the writes, whose
+    /// locks exclude a later change.
+    pub(super) async fn check_column_types(&mut self) -> Result<(), StatementError> {
+        for (name, table) in std::mem::take(&mut self.written_tables) {
+            let types = D::column_types(self.connection(), &name, &table).await;
+            if types.map_err(StatementError::new::<D>)? != table.column_types {
+                return Err(StatementError::Rejected(format!(
+                    "the columns of table {name} have just changed"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns true if policies apply to this user. The catalog cannot know: a new policy hides rows without an error.
@@ -182,7 +214,9 @@ impl<'a, D: Dialect> Session<'a, D> {
         }
         let values = self.parameters(values);
         let statement = self.render_statement(sql, &values).await?;
-        self.execute_rendered(statement).await
+        let rows_count = self.execute_rendered(statement.clone()).await?;
+        D::check_executed(self, statement, rows_count).await?;
+        Ok(rows_count)
     }
 
     /// Converts the values for a statement of the application.

@@ -43,8 +43,12 @@ impl<D: Dialect> Database<D> {
             format!("SELECT bucket, number FROM scatterhoard_batches WHERE bucket IN (NULL{list})");
         let select = self.own(&sql, Vec::from_iter(buckets.iter().cloned().map(Value::Text)));
         let mut guard = self.acquire().await?;
-        let result =
-            async { Ok(self.begin_read(&mut guard.connection).await?.fetch(&select).await?) };
+        let result = async {
+            let mut session = self.begin_read(&mut guard.connection).await?;
+            // The receipts of a replica would look like lost batches.
+            session.check_primary().await?;
+            Ok(session.fetch(&select).await?)
+        };
         let result = result.await;
         let rows = guard.finish(result).map_err(with_remedy)?;
         let receipts = rows.iter().filter_map(|row| match &row[..] {
@@ -207,12 +211,16 @@ impl<D: Dialect> Database<D> {
         // After a timeout, one by one: that shows a slow row, and each statement is shorter.
         let is_first = matches!(work.locking, Locking::Plain | Locking::Brief);
         // The second attempt also has the current schema.
-        for is_together in [is_first && writes.len() > 1, false] {
+        for (is_together, is_second) in [(is_first && writes.len() > 1, false), (false, true)] {
             let attempt = async {
                 let mut session = self.start(&mut *connection, work).await?;
                 match is_together {
                     true => D::write_together(&mut session, writes).await?,
                     false => session.write_each(writes).await?,
+                }
+                // A statement of the batch itself may change the types.
+                if !is_second {
+                    session.check_column_types().await?;
                 }
                 if before_commit.is_some() {
                     D::check_constraints(session.connection()).await.map_err(Failure::of_commit)?;
@@ -226,7 +234,7 @@ impl<D: Dialect> Database<D> {
             if !matches!(result, Err(Failure::Rejected(..))) {
                 return guard.finish(result);
             }
-            self.catalog.expire();
+            self.expire(connection).await?;
         }
         if let Err(Failure::Rejected(by, _)) = result {
             match self.find_rejected(connection, work, by).await {

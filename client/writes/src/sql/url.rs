@@ -13,6 +13,22 @@ const SYSTEM_CA_FILES: [&str; 3] =
 pub(super) const SEVERAL_HOSTS: &str =
     "the URL has several hosts: name one, which always leads to the primary";
 
+/// The content of a URL. `O`: the options of the driver.
+pub(super) struct Url<O> {
+    pub(super) options: O,
+    pub(super) connection_limit: Option<u32>,
+    #[cfg_attr(not(feature = "postgres"), expect(dead_code))]
+    pub(super) schema: Option<String>,
+}
+
+pub(super) fn connection_limit(value: &str) -> Result<u32, Reason> {
+    Ok(value
+        .parse()
+        .ok()
+        .filter(|&it| it > 0)
+        .ok_or("connection_limit in the URL must be a number above 0")?)
+}
+
 /// Returns the part after the scheme, if that is one of these. JDBC puts its name before it, and SQLAlchemy appends its driver.
 pub(super) fn after_scheme<'a>(url: &'a str, schemes: &[&str]) -> Option<&'a str> {
     let (scheme, rest) = url.strip_prefix("jdbc:").unwrap_or(url).split_once(':')?;

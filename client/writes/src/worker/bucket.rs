@@ -34,7 +34,7 @@ const RENEWALS_PER_LEASE: u32 = 3;
 /// Limits the time for which a call that hangs occupies a permit.
 const TIMEOUT_FACTOR_MAX: u32 = 16;
 
-const POSSIBLY_HIDDEN: &str = "operations had no effect: their rows do not exist, or row-level security hides them \
+const POSSIBLY_HIDDEN: &str = "deletions had no effect: a trigger has kept their rows, or row-level security protects them \
     from the worker; with --row-security-off, they wait instead";
 
 /// The worker of one bucket.

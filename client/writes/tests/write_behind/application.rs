@@ -47,7 +47,18 @@ impl Application {
     }
 
     pub(crate) async fn postgres(schema: &str) -> Self {
+        Self::on_postgres(Postgres::start(), schema).await
+    }
+
+    /// With the tables of the sink where release 0.1.5 has them.
+    pub(crate) async fn postgres_in_public(schema: &str) -> Self {
         let server = Postgres::start();
+        let pool = PgPool::connect(&server.url()).await.expect("started");
+        SqlSink::migrator().run(&pool).await.expect("migrated");
+        Self::on_postgres(server, schema).await
+    }
+
+    async fn on_postgres(server: Postgres, schema: &str) -> Self {
         let pool = PgPool::connect(&server.url()).await.expect("started");
         let sink = SqlSink::postgres(pool.clone()).await.expect("migrated");
         let directory = tempfile::tempdir().expect("writable");
@@ -70,6 +81,15 @@ impl Application {
 
     pub(crate) async fn all(schema: &str) -> [Self; 3] {
         [Self::sqlite(schema).await, Self::postgres(schema).await, Self::mysql(schema).await]
+    }
+
+    /// As [`Self::all`], with the three tables of the sink beside those of the application.
+    pub(crate) async fn all_in_one_schema(schema: &str) -> [Self; 3] {
+        [
+            Self::sqlite(schema).await,
+            Self::postgres_in_public(schema).await,
+            Self::mysql(schema).await,
+        ]
     }
 
     async fn new(sink: SqlSink, directory: TempDir, database: Database, schema: &str) -> Self {

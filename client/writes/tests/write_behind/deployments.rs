@@ -17,7 +17,7 @@ async fn like(app: &Application, table: &'static str) {
 #[tokio::test]
 async fn workers_start_together_behind_a_pooler_with_default_settings() {
     let app = Application::postgres(COUNTERS).await;
-    app.run("DROP TABLE scatterhoard_migrations, scatterhoard_batches, scatterhoard_replays").await;
+    app.run("DROP SCHEMA scatterhoard_writes CASCADE; DROP DOMAIN scatterhoard_migrations").await;
     let pooler = app.server().pooler(2, "");
     let url = pooler.url();
     let connect = || SqlSink::connect(&url);
@@ -110,8 +110,7 @@ async fn rows_wait_visibly_for_their_table() {
 async fn rows_wait_visibly_for_a_grant_but_not_for_a_policy() {
     let app = Application::postgres(COUNTERS).await;
     app.run(
-        "CREATE ROLE worker LOGIN; GRANT SELECT ON scatterhoard_migrations TO worker; \
-         GRANT ALL ON scatterhoard_batches TO worker; \
+        "CREATE ROLE worker LOGIN; GRANT ALL ON scatterhoard_batches TO worker; \
          ALTER TABLE posts ENABLE ROW LEVEL SECURITY; CREATE POLICY small ON posts USING (id < 9)",
     )
     .await;

@@ -1,6 +1,6 @@
 //! Options of a sink, and the warnings that name them.
 
-use scatterhoard_writes::{Counter, Row, SqlOptions, SqlSink, Statement, Value};
+use scatterhoard_writes::{Counter, Row, SqlOptions, SqlSink, Statement, Value, WriteError};
 
 use crate::application::{Application, row};
 use crate::log::Log;
@@ -9,8 +9,7 @@ use crate::log::Log;
 const NOON: i64 = 1_780_315_200_000_000;
 
 #[tokio::test]
-async fn rows_that_a_policy_hides_are_reported_or_wait() {
-    let log = Log::start();
+async fn rows_that_a_policy_hides_become_dead_letters_or_wait() {
     let app = Application::postgres(
         "CREATE TABLE posts (id bigint PRIMARY KEY, likes bigint); INSERT INTO posts SELECT generate_series(1, 6), 0; \
          CREATE ROLE worker; GRANT ALL ON ALL TABLES IN SCHEMA public TO worker; \
@@ -27,10 +26,9 @@ async fn rows_that_a_policy_hides_are_reported_or_wait() {
             .unwrap();
         app.writes.delete(row("posts", id + 1)).await.unwrap();
     }
-    assert_eq!(app.flush(&sink, "posts").await.rejected_rows, 2, "the visible ones");
+    assert_eq!(app.flush(&sink, "posts").await.rejected_rows, 4);
     assert_eq!(app.select("id || ':' || likes", "posts ORDER BY id").await, "1:1,3:0,4:0,5:0,6:0");
-    assert!(app.cluster.errors().contains("--row-security-off"));
-    assert_eq!(log.count("row-level security hides it"), 1);
+    assert!(app.cluster.errors().contains("BYPASSRLS"));
 
     app.writes.delete(row("posts", 6)).await.unwrap();
     let sink = sink.with_options(SqlOptions::new().row_security_off()).await.unwrap();
@@ -56,8 +54,31 @@ async fn a_new_policy_is_noticed_by_the_next_batch() {
     for id in [2, 3] {
         app.writes.delete(row("posts", id)).await.unwrap();
     }
-    assert_eq!(app.flush(&sink, "posts").await.rejected_rows, 1, "the visible one");
-    assert!(app.cluster.errors().contains("--row-security-off"));
+    assert_eq!(app.flush(&sink, "posts").await.rejected_rows, 2);
+}
+
+#[tokio::test]
+async fn a_statement_or_a_view_that_meets_a_hidden_row_makes_a_dead_letter() {
+    let app = Application::postgres(
+        "CREATE TABLE posts (id bigint PRIMARY KEY, likes bigint); INSERT INTO posts VALUES (1, 0), (2, 0); \
+         CREATE VIEW shown WITH (security_invoker) AS TABLE posts; CREATE TABLE plain (id bigint); \
+         CREATE ROLE worker; GRANT ALL ON ALL TABLES IN SCHEMA public TO worker; \
+         ALTER TABLE posts ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON posts USING (id = 1)",
+    )
+    .await;
+    let sink = app.connect("options[role]=worker").await;
+    for (sql, id, rejected_count) in [
+        ("UPDATE posts SET likes = 1 WHERE id = ?", 1, 0),
+        ("UPDATE posts SET likes = 1 WHERE id = ?", 2, 1),
+        ("DELETE FROM shown WHERE id = ?", 2, 1),
+        ("INSERT INTO posts VALUES (?) ON CONFLICT DO NOTHING", 1, 0),
+        ("DELETE FROM plain WHERE id = ?", 2, 0),
+    ] {
+        app.writes.execute(Statement::new(sql).bind(id)).await.unwrap();
+        assert_eq!(app.flush(&sink, sql).await.rejected_rows, rejected_count, "{sql}");
+    }
+    app.writes.delete(row("shown", 2)).await.unwrap();
+    assert_eq!(app.flush(&sink, "shown").await.rejected_rows, 1);
 }
 
 #[tokio::test]
@@ -83,7 +104,7 @@ async fn a_policy_or_a_view_swallows_no_part_of_a_put_or_deletion() {
     for id in [1, 2] {
         app.writes.delete(row("recent", id)).await.unwrap();
     }
-    app.flush(&sink, "recent").await;
+    app.flush(&app.sink, "recent").await;
     assert_eq!(log.count("the view hides it"), 1);
 }
 
@@ -126,23 +147,30 @@ async fn a_schema_selects_tables_and_moves_no_receipt() {
     let log = Log::start();
     let app = Application::postgres(
         r#"CREATE TABLE posts (id bigint PRIMARY KEY, n int); CREATE SCHEMA "it's-?";
-           CREATE TABLE "it's-?".posts (LIKE posts INCLUDING ALL); CREATE TABLE "it's-?".videos (LIKE posts INCLUDING ALL);
+           CREATE TABLE "it's-?".posts (LIKE posts INCLUDING ALL);
            CREATE TABLE "it's-?".scatterhoard_batches (LIKE scatterhoard_batches INCLUDING ALL)"#,
     )
     .await;
-    let appended = app.connect("schema=it's-%3F&sslpassword=secret").await;
-    let selected = appended.with_options(SqlOptions::new().schema("it's-?")).await.unwrap();
-    for (id, table, sink) in
-        [(1, "videos", &appended), (2, "posts", &appended), (3, "posts", &selected)]
-    {
-        app.writes.put(row(table, id), [("n", 1)]).await.unwrap();
-        app.flush(sink, table).await;
-        assert!(sink.load_with_pending(&app.writes, &row(table, id)).await.unwrap().is_some());
+    let by_url = app.connect("schema=it's-%3F&sslpassword=secret").await;
+    let by_option = app
+        .connect("schema=public")
+        .await
+        .with_options(SqlOptions::new().schema("it's-?"))
+        .await
+        .unwrap();
+    let with_others = by_url.with_options(SqlOptions::new().strict_keys()).await.unwrap();
+    for (id, sink) in [(1, &by_url), (2, &by_option), (3, &with_others)] {
+        app.writes.put(row("posts", id), [("n", 1)]).await.unwrap();
+        app.flush(sink, "posts").await;
+        assert!(sink.load_with_pending(&app.writes, &row("posts", id)).await.unwrap().is_some());
     }
-    assert_eq!(app.select("id", "posts").await, "2", "as older workers do");
-    assert_eq!(selected.query::<i64>(Statement::new("SELECT id FROM posts")).await.unwrap(), [3]);
+    assert_eq!(app.select("count(*)", "posts").await, "0");
+    assert_eq!(
+        by_url.query::<i64>(Statement::new("SELECT id FROM posts")).await.unwrap(),
+        [1, 2, 3]
+    );
     assert_eq!(app.select("count(*)", r#""it's-?".scatterhoard_batches"#).await, "0");
-    assert_eq!(["--schema", "sslpassword", "secret"].map(|it| log.count(it)), [1, 1, 0]);
+    assert_eq!(["sslpassword", "secret"].map(|it| log.count(it)), [1, 0]);
     let error = app.sink.with_options(SqlOptions::new().schema("typo")).await.unwrap_err();
     assert_eq!(error.to_string(), "the database has no schema \"typo\"");
 }
@@ -177,14 +205,14 @@ async fn a_url_that_demands_tls_does_not_connect_without_it() {
 
 #[tokio::test]
 async fn a_time_zone_applies_to_values_and_defaults() {
-    let log = Log::start();
     let app = Application::postgres(
         "ALTER DATABASE postgres SET timezone = 'Asia/Shanghai'; \
          CREATE TABLE events (id bigint PRIMARY KEY, at timestamp, created timestamp DEFAULT now())",
     )
     .await;
     let local = app.sink.with_options(SqlOptions::new().time_zone("Asia/Shanghai")).await.unwrap();
-    for (ids, sink) in [([1, 2], &app.sink), ([3, 4], &local)] {
+    let utc = app.sink.with_options(SqlOptions::new().time_zone("UTC")).await.unwrap();
+    for (ids, sink) in [([1, 2], &utc), ([3, 4], &local)] {
         for id in ids {
             app.writes.put(row("events", id), [("at", Value::Timestamp(NOON))]).await.unwrap();
         }
@@ -192,12 +220,55 @@ async fn a_time_zone_applies_to_values_and_defaults() {
     }
     let hours = "extract(hour FROM at) || '+' || (extract(epoch FROM created - now()) / 3600)::int";
     assert_eq!(app.select(hours, "events ORDER BY id").await, "12+0,12+0,20+8,20+8");
-    assert_eq!(log.count("--time-zone"), 1);
     local.put::<()>(row("events", 5), [("at", "2026-06-01T12:00:00Z")]).await.unwrap_err();
     for zone in ["Mars/Olympus'", "+08:00"] {
         let error = app.sink.with_options(SqlOptions::new().time_zone(zone)).await.unwrap_err();
         assert!(error.to_string().contains(zone), "{error}");
     }
+}
+
+#[tokio::test]
+async fn outside_utc_only_writes_that_could_call_now_need_a_time_zone() {
+    let app = Application::postgres(
+        "CREATE TABLE events (id bigint PRIMARY KEY, n int, created timestamp DEFAULT now()); INSERT INTO events VALUES (1); \
+         CREATE TABLE touched (id bigint PRIMARY KEY, n int, changed timestamp); INSERT INTO touched VALUES (1); \
+         CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.changed = now(); RETURN NEW; END'; \
+         CREATE TRIGGER touch BEFORE UPDATE ON touched FOR EACH ROW EXECUTE FUNCTION touch(); \
+         CREATE TABLE zoned (id bigint PRIMARY KEY, n int, created timestamptz DEFAULT now())",
+    )
+    .await;
+    // It has the time of UTC in winter.
+    app.run("ALTER SYSTEM SET timezone = 'Europe/London'").await;
+    let needs_zone =
+        |error: WriteError| assert!(error.to_string().contains("--time-zone"), "{error}");
+    let put = async |table, id| app.sink.put::<()>(row(table, id), [("n", 1)]).await;
+    put("events", 1).await.unwrap();
+    put("zoned", 1).await.unwrap();
+    app.sink.put::<()>(row("events", 2), [("created", Value::Timestamp(NOON))]).await.unwrap();
+    app.sink.execute(Statement::new("UPDATE events SET n = 2")).await.unwrap();
+    needs_zone(put("events", 3).await.unwrap_err());
+    needs_zone(put("touched", 1).await.unwrap_err());
+    needs_zone(
+        app.sink
+            .execute(Statement::new("INSERT INTO events VALUES (?)").bind(3))
+            .await
+            .unwrap_err(),
+    );
+    needs_zone(
+        app.sink
+            .query::<i64>(Statement::new("INSERT INTO events VALUES (3) RETURNING id"))
+            .await
+            .unwrap_err(),
+    );
+
+    for id in [3, 4] {
+        app.writes.put(row("events", id), [("n", 1)]).await.unwrap();
+    }
+    let worker = app.worker(&app.sink, &["events"]).start();
+    app.wait_until(|| app.cluster.errors().contains("Europe/London")).await;
+    app.run("ALTER DATABASE postgres SET timezone = 'UTC'").await;
+    assert_eq!(app.finish(worker).await.rejected_rows, 0);
+    assert_eq!(app.select("count(*)", "events").await, "4");
 }
 
 #[tokio::test]
@@ -216,7 +287,9 @@ async fn times_of_sqlite_can_have_the_format_of_django() {
 
 #[tokio::test]
 async fn a_sink_starts_on_a_copy_of_its_schema() {
-    let [sqlite, postgres] = Application::both("DELETE FROM scatterhoard_migrations").await;
+    const COPY: &str = "DELETE FROM scatterhoard_migrations";
+    let [sqlite, postgres] =
+        [Application::sqlite(COPY).await, Application::postgres_in_public(COPY).await];
     postgres.run("CREATE ROLE worker; GRANT SELECT ON scatterhoard_migrations TO worker").await;
     postgres.connect("options[role]=worker").await;
     let file = format!("sqlite://{}/app.db", sqlite.directory.path().display());

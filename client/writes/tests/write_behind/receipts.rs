@@ -127,7 +127,7 @@ async fn the_next_batch_does_not_hide_lost_ones() {
 async fn a_committed_batch_whose_receipt_is_gone_is_not_repeated_silently() {
     const DROP_ALL: &str = "DROP TABLE scatterhoard_batches; DROP TABLE scatterhoard_replays; \
         DROP TABLE scatterhoard_migrations";
-    for app in Application::all(POSTS).await {
+    for app in Application::all_in_one_schema(POSTS).await {
         // The first one also hits the first batch of the bucket.
         for (change, repeated) in
             [(DROP_ALL, 1), ("DELETE FROM scatterhoard_batches", 1), ("SELECT 1", 0)]
@@ -162,7 +162,7 @@ async fn a_first_batch_with_initial_values_is_no_repetition() {
 
 #[tokio::test]
 async fn dropped_receipts_stop_only_batches_and_only_until_a_restart() {
-    for app in Application::all(POSTS).await {
+    for app in Application::all_in_one_schema(POSTS).await {
         let log = Log::start();
         app.run("DROP TABLE scatterhoard_batches").await;
         app.sink.put::<()>(row("posts", 1), [("likes", 7)]).await.expect("it needs no receipt");
@@ -178,7 +178,7 @@ async fn dropped_receipts_stop_only_batches_and_only_until_a_restart() {
 
 #[tokio::test]
 async fn batches_wait_with_the_cause_while_their_receipts_are_out_of_reach() {
-    let app = Application::postgres(POSTS).await;
+    let app = Application::postgres_in_public(POSTS).await;
     app.run(
         "CREATE ROLE worker; GRANT ALL ON ALL TABLES IN SCHEMA public TO worker; CREATE SCHEMA other; \
          ALTER TABLE scatterhoard_batches OWNER TO worker",
@@ -218,6 +218,50 @@ async fn batches_wait_with_the_cause_while_their_receipts_are_out_of_reach() {
     let report = app.finish(worker).await;
     assert_eq!((report.outdated_receipts, report.possibly_repeated_operations), (0, 0));
     assert_eq!(app.select("likes", "posts").await, "5");
+}
+
+#[tokio::test]
+async fn new_receipts_outlast_a_tool_that_empties_the_public_schema_and_never_exist_twice() {
+    const TABLES: &str = "pg_class WHERE relkind = 'r' AND relname ~ '^scatterhoard' ORDER BY 1";
+    let app = Application::postgres(POSTS).await;
+    let own = "scatterhoard_writes.scatterhoard_batches,scatterhoard_writes.scatterhoard_replays";
+    assert_eq!(app.select("oid::regclass", TABLES).await, own);
+    // The grants of the manual name the views.
+    app.run(
+        "CREATE ROLE worker; GRANT SELECT, INSERT, UPDATE ON posts, scatterhoard_batches TO worker",
+    )
+    .await;
+    like(&app.writes).await;
+    app.flush(&app.connect("options[role]=worker").await, "posts").await;
+
+    app.run("DROP VIEW scatterhoard_batches, scatterhoard_replays").await;
+    like(&app.writes).await;
+    assert_eq!(app.flush(&app.sink, "posts").await.outdated_receipts, 0);
+    // Release 0.1.5 would begin with this.
+    app.try_run("CREATE TABLE IF NOT EXISTS scatterhoard_migrations ()").await.unwrap_err();
+    SqlSink::connect(&app.url()).await.unwrap();
+    assert_eq!(app.select("count(*)", "scatterhoard_batches WHERE number > 0").await, "1");
+
+    let log = Log::start();
+    app.run("DROP SCHEMA scatterhoard_writes CASCADE").await;
+    SqlSink::connect(&app.url()).await.unwrap();
+    assert_eq!((&*app.select("oid::regclass", TABLES).await, log.count("was dropped")), (own, 1));
+}
+
+#[tokio::test]
+async fn a_role_that_cannot_create_a_schema_keeps_its_receipts_in_public_for_all() {
+    let app = Application::postgres(
+        "DROP SCHEMA scatterhoard_writes CASCADE; DROP DOMAIN scatterhoard_migrations; \
+         CREATE ROLE worker; GRANT CREATE ON SCHEMA public TO worker",
+    )
+    .await;
+    app.connect("options[role]=worker").await;
+    SqlSink::connect(&app.url()).await.unwrap();
+    assert_eq!(
+        app.select("relnamespace::regnamespace", "pg_class WHERE relname = 'scatterhoard_batches'")
+            .await,
+        "public"
+    );
 }
 
 /// A queue that has written to each of its buckets.

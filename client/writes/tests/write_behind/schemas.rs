@@ -146,3 +146,47 @@ async fn a_value_for_a_queue_is_checked_before_and_accepted_while_the_database_i
     app.write_all(&["items"]).await;
     assert_eq!(app.select("label", "items").await, "17");
 }
+
+#[tokio::test]
+async fn a_column_that_was_just_changed_gets_values_by_its_new_type() {
+    const PRICES: &str = "CREATE TABLE prices (id bigint PRIMARY KEY, price decimal(9, 3))";
+    for app in [Application::postgres(PRICES).await, Application::mysql(PRICES).await] {
+        let alter = if app.is_mysql() {
+            "ALTER TABLE prices MODIFY price"
+        } else {
+            "ALTER TABLE prices ALTER price TYPE"
+        };
+        for ids in [1..2, 2..5] {
+            app.run(&format!("{alter} decimal(9, 3)")).await;
+            app.sink.put::<()>(row("prices", 0), [("price", "1.125")]).await.expect("it fits");
+            app.run(&format!("{alter} decimal(9, 1)")).await;
+            for id in ids.clone() {
+                app.writes.put(row("prices", id), [("price", "1.125")]).await.expect("accepted");
+            }
+            assert_eq!(app.flush(&app.sink, "prices").await.rejected_rows, ids.count() as u64);
+        }
+        app.run(&format!("{alter} decimal(9, 0)")).await;
+        app.sink
+            .put::<()>(row("prices", 0), [("price", "1.5")])
+            .await
+            .expect_err("it would be rounded");
+    }
+}
+
+#[tokio::test]
+async fn a_key_can_use_a_character_set_that_its_table_has_just_got() {
+    let app = Application::mysql(
+        "CREATE TABLE reactions (name varchar(9) PRIMARY KEY, n int) CHARSET utf8mb3",
+    )
+    .await;
+    let sink =
+        SqlSink::connect(&format!("{}?connection_limit=1", app.url())).await.expect("it runs");
+    for name in ["+1", "🍵"] {
+        app.writes
+            .put(Row::new("reactions", [("name", name)]).expect("valid"), [("n", 1)])
+            .await
+            .expect("accepted");
+        assert_eq!(app.flush(&sink, "reactions").await.rejected_rows, 0);
+        app.run("ALTER TABLE reactions CONVERT TO CHARSET utf8mb4").await;
+    }
+}

@@ -279,7 +279,7 @@ async fn postgres() {
     test_all(&Postgres(pool.clone())).await;
 
     // An application without the right to create tables.
-    let role = "CREATE ROLE worker LOGIN; GRANT SELECT ON scatterhoard_migrations TO worker; \
+    let role = "CREATE ROLE worker LOGIN; \
                 GRANT SELECT, INSERT, UPDATE ON scatterhoard_batches, scatterhoard_replays \
                 TO worker";
     sqlx::raw_sql(role).execute(&pool).await.expect("new");

@@ -60,7 +60,7 @@ async fn no_call_uses_a_file_that_has_left_its_path() {
         let pool = SqlitePoolOptions::new().max_connections(1).connect(&url).await.unwrap();
         let sink = SqlSink::sqlite(pool).await.unwrap();
         sink.load(&row("posts", 1), String::new()).await.expect("in place");
-        let relay = PlainSql::connect(&url, SqlOptions::new()).await.unwrap();
+        let relay = PlainSql::connect(&url, SqlOptions::new(), None).await.unwrap();
 
         shell(directory.path(), change);
         for error in [

@@ -285,7 +285,15 @@ impl<'a> Run<'a> {
         let id = self.rng.random_range(0..ROWS_COUNT);
         let operation = self.operation();
         self.history.push(format!("{id}: {operation:?}"));
+        // Under row-level security, a missing row may be a hidden one.
+        let may_be_hidden = self.protected_id.is_some()
+            && self
+                .app
+                .select("id", &format!("{}_twin WHERE id = {id}", self.table))
+                .await
+                .is_empty();
         let may_be_rejected = self.protected_id == Some(id)
+            || may_be_hidden
             || match &operation {
                 Operation::AddOrInsert(_) if self.counter.declared == "real" => true,
                 Operation::Put(columns)

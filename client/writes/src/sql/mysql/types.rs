@@ -1,5 +1,7 @@
 //! Tables and the types of their columns, from `information_schema`.
 
+use std::collections::BTreeSet;
+
 use scatterhoard_pending::numbers::Decimal;
 use sqlx::{MySql, MySqlConnection};
 
@@ -52,6 +54,7 @@ pub(super) async fn table(
         return Err(StatementError::Missing(error));
     };
     let server = if found[2].contains("MariaDB") { Server::MariaDb } else { Server::MySql };
+    let column_types = column_types(connection, name).await.map_err(error)?;
     let columns = fetch_texts(connection, COLUMNS, &place).await.map_err(error)?;
     // MariaDB's `JSON` is a text with a check. `CHECK_CONSTRAINTS` hides it from a user with rights only for the table.
     let mut source = String::new();
@@ -65,6 +68,7 @@ pub(super) async fn table(
     let indexes = indexes.chunk_by(|a, b| a[0] == b[0]);
     let mut table = Table {
         name: MySql::quoted_table(name),
+        column_types,
         has_caseless_names: true,
         unique_indexes: indexes.map(|it| it.iter().map(|row| row[1].clone()).collect()).collect(),
         refusal: match (&*found[0], &*found[1]) {
@@ -93,6 +97,14 @@ pub(super) async fn table(
         table.columns.insert(column.name.to_ascii_lowercase(), column);
     }
     Ok(table)
+}
+
+pub(super) async fn column_types(
+    connection: &mut MySqlConnection,
+    name: &str,
+) -> Result<BTreeSet<String>, sqlx::Error> {
+    let show = format!("SHOW FULL COLUMNS FROM {}", MySql::quoted_table(name));
+    Ok(fetch_texts(connection, &show, &[]).await?.iter().map(|it| it[..3].join(" ")).collect())
 }
 
 pub(super) fn engine_refusal(table: &str, engine: &str) -> String {

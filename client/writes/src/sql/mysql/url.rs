@@ -5,7 +5,9 @@
 use sqlx::mysql::{MySqlConnectOptions, MySqlSslMode};
 
 use crate::Reason;
-use crate::sql::url::{after_scheme, invalid, split, system_ca_file, warn_of_ignored};
+use crate::sql::url::{
+    Url, after_scheme, connection_limit, invalid, split, system_ca_file, warn_of_ignored,
+};
 
 /// With those of Rails and of Django's `dj-database-url`.
 const SCHEMES: [&str; 6] = ["mysql", "mariadb", "mysql2", "trilogy", "mysqlgis", "mysql-connector"];
@@ -19,7 +21,8 @@ enum Mode {
     Disabled,
     Preferred,
     Required,
-    VerifyCa,
+    /// Also for a check of the authority alone. sqlx trusts all public ones beside the file, so the certificate of any site would
+    /// pass that.
     VerifyIdentity,
 }
 
@@ -33,11 +36,11 @@ struct Tls {
 }
 
 /// Returns `None` for the URL of another database.
-pub(in crate::sql) fn parse(url: &str) -> Option<Result<MySqlConnectOptions, Reason>> {
+pub(in crate::sql) fn parse(url: &str) -> Option<Result<Url<MySqlConnectOptions>, Reason>> {
     after_scheme(url, &SCHEMES).map(parse_rest)
 }
 
-fn parse_rest(rest: &str) -> Result<MySqlConnectOptions, Reason> {
+fn parse_rest(rest: &str) -> Result<Url<MySqlConnectOptions>, Reason> {
     let (place, query) = split(rest)?;
     // Go's driver writes `@tcp(host:3306)/name`.
     let place = match place.rsplit_once("@tcp(") {
@@ -52,11 +55,13 @@ fn parse_rest(rest: &str) -> Result<MySqlConnectOptions, Reason> {
         options = options.clone().socket(&*path);
     }
     let mut tls = Tls::default();
+    let mut limit = None;
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         let normalized = name.to_ascii_lowercase().replace(['-', '_'], "");
         match &*normalized {
             "user" => options = options.username(&value),
             "password" => options = options.password(&value),
+            "connectionlimit" => limit = Some(connection_limit(&value)?),
             "socket" | "unixsocket" | "socketpath" | "localsocket" => {
                 options = options.socket(&*value)
             }
@@ -78,7 +83,9 @@ fn parse_rest(rest: &str) -> Result<MySqlConnectOptions, Reason> {
         return Err("the URL needs the name of a database: mysql://USER:PASSWORD@HOST/NAME".into());
     }
     // Migrations keep the settings of the server.
-    tls.apply(options.timezone(None).pipes_as_concat(false).no_engine_substitution(false))
+    let options =
+        tls.apply(options.timezone(None).pipes_as_concat(false).no_engine_substitution(false))?;
+    Ok(Url { options, connection_limit: limit, schema: None })
 }
 
 impl Tls {
@@ -109,13 +116,12 @@ impl Tls {
             | ("tls", "skipverify")
             | ("sslaccept", "acceptinvalidcerts")
             | ("ssl", r#"{"rejectunauthorized":false}"#) => Some(Mode::Required),
-            ("sslmode", "verifyca") => Some(Mode::VerifyCa),
-            ("sslmode", "verifyidentity" | "verifyfull")
+            ("sslmode", "verifyca" | "verifyidentity" | "verifyfull")
             | ("sslaccept", "strict")
             | ("ssl", r#"{"rejectunauthorized":true}"# | "{}") => Some(Mode::VerifyIdentity),
             ("ssl" | "usessl" | "requiressl", _) => truth?.then_some(Mode::Required),
-            ("sslverifycert" | "verifyservercertificate", _) => truth?.then_some(Mode::VerifyCa),
-            ("tls" | "sslverifyidentity" | "sslcheckhostname" | "sslverifyservercert", _) => {
+            ("sslverifycert" | "verifyservercertificate", _)
+            | ("tls" | "sslverifyidentity" | "sslcheckhostname" | "sslverifyservercert", _) => {
                 truth?.then_some(Mode::VerifyIdentity)
             }
             ("ssldisabled", _) => truth?.then_some(Mode::Disabled),
@@ -140,7 +146,7 @@ impl Tls {
         }
         // As in MySQL's own client.
         if mode != Mode::Disabled && self.ca_file.is_some() {
-            mode = mode.max(Mode::VerifyCa);
+            mode = Mode::VerifyIdentity;
         }
         for file in [&self.ca_file, &self.certificate_file, &self.key_file].into_iter().flatten() {
             if mode != Mode::Disabled {
@@ -159,7 +165,6 @@ impl Tls {
             Mode::Disabled => MySqlSslMode::Disabled,
             Mode::Preferred => MySqlSslMode::Preferred,
             Mode::Required => MySqlSslMode::Required,
-            Mode::VerifyCa => MySqlSslMode::VerifyCa,
             Mode::VerifyIdentity => MySqlSslMode::VerifyIdentity,
         }))
     }
@@ -171,7 +176,7 @@ mod tests {
 
     fn described(url: &str) -> String {
         match parse(url).expect("its scheme") {
-            Ok(it) => {
+            Ok(Url { options: it, .. }) => {
                 let socket = it.get_socket().map(|it| it.display().to_string());
                 let place = socket.unwrap_or(format!("{}:{}", it.get_host(), it.get_port()));
                 format!("{}@{place} {:?}", it.get_username(), it.get_ssl_mode())
@@ -195,7 +200,8 @@ mod tests {
             ("mysql://a@db/app?ssl_mode=DISABLED", "a@db:3306 Disabled"),
             (r#"mysql://a@db/app?ssl={"rejectUnauthorized":true}"#, "a@db:3306 VerifyIdentity"),
             ("mysql://a@db/app?sslaccept=strict&sslcert=Cargo.toml", "a@db:3306 VerifyIdentity"),
-            ("mysql://a@db/app?ssl_ca=Cargo.toml", "a@db:3306 VerifyCa"),
+            ("mysql://a@db/app?ssl_ca=Cargo.toml", "a@db:3306 VerifyIdentity"),
+            ("mysql://a@db/app?connection_limit=0", "above 0"),
             ("mysql://a@db/app?ssl-ca=none.pem", "none.pem"),
             ("mysql://a@db/app?ssl-mode=strong", "unknown setting for TLS in ssl-mode"),
             ("mysql://a@db/app?trustStore=ca.jks", "unknown setting for TLS in trustStore"),

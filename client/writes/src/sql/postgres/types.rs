@@ -1,12 +1,14 @@
 //! Types of columns and parameters, from the catalog of PostgreSQL.
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 
 use scatterhoard_pending::Value;
 use sqlx::postgres::PgRow;
-use sqlx::{PgConnection, Postgres, Row as _};
+use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Postgres, Row as _};
 
 use super::query;
+use super::settings::literal;
 use crate::SqlOptions;
 use crate::sql::catalog::{ColumnDefault, ColumnType, Kind, Table};
 use crate::sql::dialect::Dialect as _;
@@ -91,9 +93,23 @@ pub(super) async fn table(
             default: column_default(&row)?,
             ..column_type(&row)?
         };
+        table.column_types.insert(format!("{} {}", column.name, column.declared));
         table.columns.insert(column.name.clone(), column);
     }
     Ok(table)
+}
+
+pub(super) async fn column_types(
+    connection: &mut PgConnection,
+    table: &Table,
+) -> Result<BTreeSet<String>, sqlx::Error> {
+    // One round trip, unlike a statement with a value.
+    let sql = format!(
+        "SELECT attname || ' ' || format_type(atttypid, atttypmod) FROM pg_attribute \
+         WHERE attrelid = {}::regclass AND attnum > 0 AND NOT attisdropped",
+        literal(&table.name)
+    );
+    connection.fetch_all(AssertSqlSafe(sql)).await?.iter().map(|row| row.try_get(0)).collect()
 }
 
 fn column_default(row: &PgRow) -> Result<ColumnDefault, sqlx::Error> {

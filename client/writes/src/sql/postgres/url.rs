@@ -3,11 +3,11 @@
 //! sqlx ignores the parameters that it does not know, also those that demand TLS, and logs their values.
 
 use sqlx::postgres::{PgConnectOptions, PgSslMode};
-use tracing::warn;
 
 use crate::Reason;
 use crate::sql::url::{
-    SEVERAL_HOSTS, after_scheme, invalid, split, system_ca_file, warn_of_ignored,
+    SEVERAL_HOSTS, Url, after_scheme, connection_limit, invalid, split, system_ca_file,
+    warn_of_ignored,
 };
 
 /// The parameters of sqlx, except those for the CAs.
@@ -29,28 +29,27 @@ const KNOWN: [&str; 15] = [
     "user",
 ];
 
-pub(in crate::sql) struct Url {
-    pub(in crate::sql) options: PgConnectOptions,
-    pub(in crate::sql) schema: Option<String>,
-}
-
 /// The parameters about TLS, except `sslmode`.
 #[derive(Default)]
 struct Tls {
     is_required: bool,
     is_verified: bool,
+    /// `sslmode=no-verify`
+    is_unchecked: bool,
+    is_ca_in_url: bool,
     ca_file: Option<String>,
 }
 
 /// Returns `None` for the URL of another database.
-pub(in crate::sql) fn parse(url: &str) -> Option<Result<Url, Reason>> {
+pub(in crate::sql) fn parse(url: &str) -> Option<Result<Url<PgConnectOptions>, Reason>> {
     after_scheme(url, &["postgres", "postgresql", "postgis"]).map(parse_rest)
 }
 
-fn parse_rest(rest: &str) -> Result<Url, Reason> {
+fn parse_rest(rest: &str) -> Result<Url<PgConnectOptions>, Reason> {
     let (place, query) = split(rest)?;
     let mut kept = Vec::new();
     let mut schema = None;
+    let mut limit = None;
     let mut tls = Tls { ca_file: std::env::var("PGSSLROOTCERT").ok(), ..Tls::default() };
     for (name, value) in form_urlencoded::parse(query.as_bytes()) {
         match (&*name, &*value.to_ascii_lowercase()) {
@@ -60,38 +59,44 @@ fn parse_rest(rest: &str) -> Result<Url, Reason> {
                 return Err(SEVERAL_HOSTS.into());
             }
             ("schema" | "currentSchema", _) => schema = Some(value.into_owned()),
+            ("connection_limit", _) => limit = Some(connection_limit(&value)?),
             ("sslrootcert" | "ssl-root-cert" | "ssl-ca", _) => {
+                tls.is_ca_in_url = !value.is_empty();
                 tls.ca_file = Some(value.into_owned())
             }
             (
                 "ssl" | "requiressl",
                 "false" | "0" | "no" | "off" | "disable" | "allow" | "prefer",
             ) => {}
-            ("ssl", "verify-ca") => kept.push(("sslmode".into(), value)),
-            ("ssl", "verify-full") | ("sslaccept", "strict") => tls.is_verified = true,
-            ("ssl" | "requiressl", _) | ("sslmode", "no-verify") => tls.is_required = true,
-            ("channel_binding" | "channelBinding" | "gssencmode", "require") => {
-                warn!(
-                    "{name}=require is not supported, and requires TLS instead; sslmode=verify-full checks the server"
-                );
-                tls.is_required = true;
+            // sqlx can neither bind a channel nor use GSSAPI. Only a certificate then identifies the server.
+            ("ssl", "verify-ca" | "verify-full")
+            | ("sslaccept", "strict")
+            | ("channel_binding" | "channelBinding" | "gssencmode", "require") => {
+                tls.is_verified = true
             }
+            ("ssl" | "requiressl", _) => tls.is_required = true,
+            ("sslmode", "no-verify") => tls.is_unchecked = true,
             (known, _) if KNOWN.contains(&known) || known.starts_with("options[") => {
                 kept.push((name, value))
             }
             (parameter, value) => warn_of_ignored(parameter, value),
         }
     }
+    let has_mode = kept.iter().any(|(name, _)| name == "sslmode" || name == "ssl-mode");
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(kept).finish();
     let options =
         format!("postgres:{place}?{query}").parse::<PgConnectOptions>().map_err(invalid)?;
+    tls.is_required |=
+        tls.is_unchecked || tls.is_ca_in_url && !has_mode && options.get_socket().is_none();
     // PgBouncer refuses this parameter. Each transaction sets it.
     let options = tls.apply(options.extra_float_digits(None))?;
-    Ok(Url { options, schema: schema.filter(|it| !it.is_empty()) })
+    Ok(Url { options, connection_limit: limit, schema: schema.filter(|it| !it.is_empty()) })
 }
 
 impl Tls {
     /// As libpq: <https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-CONNECT-SSLMODE>.
+    ///
+    /// But sqlx trusts all public authorities beside the file. Without a check of the host, the certificate of any site would pass.
     fn apply(mut self, mut options: PgConnectOptions) -> Result<PgConnectOptions, Reason> {
         self.ca_file.take_if(|file| file.is_empty());
         if self.ca_file.as_deref() == Some("system") {
@@ -104,15 +109,21 @@ impl Tls {
             }
             _ if self.is_verified => PgSslMode::VerifyFull,
             mode @ (PgSslMode::Allow | PgSslMode::Prefer) if !self.is_required => mode,
-            PgSslMode::Allow | PgSslMode::Prefer | PgSslMode::Require => match self.ca_file {
-                Some(_) => PgSslMode::VerifyCa,
-                None => PgSslMode::Require,
-            },
-            mode @ (PgSslMode::Disable | PgSslMode::VerifyCa | PgSslMode::VerifyFull) => mode,
+            PgSslMode::Disable => PgSslMode::Disable,
+            PgSslMode::Allow | PgSslMode::Prefer | PgSslMode::Require
+                if self.is_unchecked || self.ca_file.is_none() =>
+            {
+                PgSslMode::Require
+            }
+            PgSslMode::Allow
+            | PgSslMode::Prefer
+            | PgSslMode::Require
+            | PgSslMode::VerifyCa
+            | PgSslMode::VerifyFull => PgSslMode::VerifyFull,
         };
         // The variable can also contain the certificate itself.
         if let Some(file) = self.ca_file.filter(|it| !it.trim_start().starts_with("-----BEGIN")) {
-            if matches!(mode, PgSslMode::VerifyCa | PgSslMode::VerifyFull) {
+            if matches!(mode, PgSslMode::VerifyFull) {
                 std::fs::metadata(&file)
                     .map_err(|error| format!("sslrootcert {file:?}: {error}"))?;
             }
