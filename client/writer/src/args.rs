@@ -4,16 +4,20 @@ use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Context as _, anyhow};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 #[cfg(feature = "tls")]
 use scatterhoard_client::TlsConfig;
-use scatterhoard_writes::SqlOptions;
+use scatterhoard_writes::{PlainSql, SqlOptions};
+use tokio::time::timeout;
 use tracing::level_filters::LevelFilter;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Writes pending operations of a Scatterhoard cluster to a database, each exactly once.
 ///
 /// Several processes can run at the same time: they share the work, and continue that of a process that was killed after 5 s.
-/// The program creates its tables in the database: scatterhoard_batches, scatterhoard_replays, scatterhoard_migrations.
+/// The program creates its own tables in the database, such as scatterhoard_batches.
 ///
 /// It runs until it gets SIGTERM or SIGINT. Then it finishes the current transactions. It exits with 0 if successful, with 2
 /// on an invalid command line, and with 1 on any other error, such as a missing permission of its user.
@@ -99,7 +103,6 @@ pub(crate) enum Command {
 
 const OUTBOX_EXAMPLE: &str = r#"Example of a FILE:
   name = "cache"
-  reset_after = ["columns", "failover", "recovery"]
   [tables.posts]
   keys = ["post:${id}"]
   tags = ["feed"]
@@ -167,23 +170,27 @@ pub(crate) struct OutboxArgs {
 pub(crate) struct DatabaseArgs {
     /// The database: postgres://USER:PASSWORD@HOST/NAME, mysql://USER:PASSWORD@HOST/NAME (also MariaDB) or sqlite://FILE
     ///
-    /// TLS is used if the server offers it. Append ?sslmode=require to require it, or ?sslmode=verify-full&sslrootcert=FILE to
-    /// check the certificate, too.
+    /// TLS is used if the server offers it. Append ?sslmode=require to require it, or ?sslrootcert=FILE to check the
+    /// certificate and its host, too.
     // Required, but not together with a subcommand.
     #[arg(long, value_name = "URL", required = true)]
     #[arg(env = "HOARD_WRITER_DATABASE", hide_env_values = true)]
     pub(crate) database: Option<String>,
-    /// PostgreSQL: the schema of the tables [default: the search path, then ?schema= of the URL]
+    /// Most connections to the database, for workers and relay together [default: connection_limit of the URL, or 5]
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
+    connection_limit: Option<u32>,
+    /// PostgreSQL: the schema of the tables [default: ?schema= of the URL, or the search path]
     ///
-    /// An outbox is in this schema, too. The other tables of this program stay where they are.
+    /// A new outbox is in this schema, too, unless that is public. The other tables of this program stay where they are.
     #[arg(long, value_name = "NAME")]
     pub(crate) schema: Option<String>,
     /// The zone of columns such as `timestamp` or DATETIME and of their defaults, such as Europe/Berlin [default: UTC]
     ///
-    /// MySQL also takes an offset such as +02:00, or SYSTEM. It needs this flag unless the server uses UTC. Not for SQLite.
+    /// MySQL also takes an offset such as +02:00, or SYSTEM. It needs this flag unless the server uses UTC. In such a
+    /// case, PostgreSQL needs it for writes that could call now() for such a column. Not for SQLite.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
     time_zone: Option<String>,
-    /// PostgreSQL: wait with an error if row-level security applies, instead of missing the rows that it hides
+    /// PostgreSQL: wait with an error if row-level security applies, instead of rejecting operations that match no row
     #[arg(long)]
     row_security_off: bool,
     /// SQLite: write times as Django and Rails do, 2026-12-23 01:20:42, instead of RFC 3339
@@ -192,6 +199,16 @@ pub(crate) struct DatabaseArgs {
 }
 
 impl DatabaseArgs {
+    /// Opens the only pool of this process.
+    pub(crate) async fn connect(&self) -> anyhow::Result<PlainSql> {
+        let url = self.database.as_ref().expect("a required argument");
+        // Boxed, because the futures of the driver are large.
+        let connect = Box::pin(PlainSql::connect(url, self.options(), self.connection_limit));
+        let result =
+            timeout(CONNECT_TIMEOUT, connect).await.unwrap_or(Err("it does not answer".into()));
+        result.map_err(|error| anyhow!(error)).context("cannot connect to the database")
+    }
+
     pub(crate) fn options(&self) -> SqlOptions {
         let mut options = SqlOptions::new();
         if let Some(schema) = &self.schema {
@@ -258,7 +275,7 @@ pub(crate) struct ClusterArgs {
     /// User of the cluster. A worker needs the rules +cluster|slots +select +hoard.pending ~QUEUE:*
     ///
     /// With +hoard.pending.read, it detects more batches that the database or the cluster has lost. The relay of an
-    /// outbox needs +cluster|slots +select +del +hoard.invalidate ~*, and for reset_after also +hoard.probe +get +set
+    /// outbox needs +cluster|slots +select +del +hoard.invalidate ~*, and to notice all events also +hoard.probe +get +set
     #[arg(long, value_name = "NAME", env = "HOARD_WRITER_USER")]
     pub(crate) user: Option<String>,
     /// Password of that user, or of the cluster

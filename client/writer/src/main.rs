@@ -19,18 +19,21 @@ use futures_util::stream::FuturesUnordered;
 use scatterhoard_client::{Cluster, Config};
 use scatterhoard_url::Url;
 use scatterhoard_writes::{
-    Reason, Replay, ReplayEvent, SqlOptions, SqlSink, SqlTable, Worker, Writes,
+    PlainSql, Replay, ReplayEvent, SqlOptions, SqlSink, SqlTable, Worker, Writes,
 };
 use serde::Deserialize;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 use tracing::{Level, error, info};
 
-use crate::args::{Cli, ClusterArgs, Command, DatabaseArgs, LogFormat, ReplayArgs, WorkArgs};
+use crate::args::{Cli, ClusterArgs, Command, LogFormat, ReplayArgs, WorkArgs};
 use crate::outbox::Relay;
 
 /// Time to finish the current transactions: shorter than the 10 s after which container runtimes kill a process.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Concurrent batches of a queue.
+const BATCHES_MAX: usize = 4;
 
 /// Content of the file `--allow`.
 #[derive(Debug, Default, Deserialize)]
@@ -97,19 +100,23 @@ async fn work(args: WorkArgs) -> anyhow::Result<()> {
     ensure!(has_workers || file.is_some(), "--table, --allow or --outbox is required");
     let server = OptionFuture::from(args.http.map(http::Server::bind)).await.transpose()?;
     let cluster = connect_cluster(args.cluster).await?;
-    let relay = file.map(|file| Relay::connect(file, &args.database, cluster.clone()));
+    let sql = args.database.connect().await?;
+    let relay = file.map(|file| Relay::new(file, sql.clone(), &args.database, cluster.clone()));
     let relay = OptionFuture::from(relay).await.transpose()?;
     if !has_workers {
         return serve(server, Vec::new(), relay, stop_signal()?).await;
     }
     let options = args.database.options();
     let options = if args.strict_keys { options.strict_keys() } else { options };
-    let sink = connect(&args.database, options).await?;
+    let sink = sink(&sql, options).await?;
+    // Batches that wait for a connection could time out, and would keep the relay waiting.
+    let free_count = sql.connections_max() as usize - usize::from(relay.is_some());
+    let concurrency = free_count.min(BATCHES_MAX);
     let stop = stop_signal()?;
     let mut workers = Vec::new();
     for queue in &args.queue {
         let writes = Writes::builder(cluster.clone()).queue(queue)?.build();
-        let mut worker = Worker::builder(&writes, sink.clone());
+        let mut worker = Worker::builder(&writes, sink.clone()).concurrency(concurrency);
         for table in args.table.iter().chain(&allowed.tables) {
             worker = worker.table(table);
         }
@@ -186,8 +193,8 @@ async fn connect_cluster(args: ClusterArgs) -> anyhow::Result<Cluster> {
 }
 
 async fn replay(args: ReplayArgs) -> anyhow::Result<()> {
-    let table =
-        SqlTable::new(connect(&args.database, args.database.options()).await?, &args.table)?;
+    let sink = sink(&args.database.connect().await?, args.database.options()).await?;
+    let table = SqlTable::new(sink, &args.table)?;
     let replay = Replay::new(args.files, table).on_event(|event| {
         if let ReplayEvent::DamagedLine { file, line, error } = event {
             eprintln!("{}:{line}: {error}", file.display());
@@ -202,11 +209,9 @@ async fn replay(args: ReplayArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn connect(args: &DatabaseArgs, options: SqlOptions) -> anyhow::Result<SqlSink> {
-    let url = args.database.as_ref().expect("a required argument");
-    let failed = |context| move |error: Reason| anyhow!(error).context(context);
-    let sink = SqlSink::connect(url).await.map_err(failed("cannot connect to the database"))?;
-    sink.with_options(options).await.map_err(failed("cannot apply the options for the database"))
+async fn sink(sql: &PlainSql, options: SqlOptions) -> anyhow::Result<SqlSink> {
+    let sink = Box::pin(sql.sink(options)).await;
+    sink.map_err(|error| anyhow!(error)).context("cannot prepare the database for writes")
 }
 
 fn read_allow_file(path: &Path) -> anyhow::Result<AllowFile> {

@@ -53,7 +53,9 @@ pub(crate) async fn execute(command: OutboxCommand) -> Result<()> {
             let file = File::read(&outbox.file)?;
             let server = OptionFuture::from(http.map(http::Server::bind)).await.transpose()?;
             let cluster = connect_cluster(outbox.cluster).await?;
-            let relay = Relay::connect(file, &outbox.database, cluster).await?;
+            let relay =
+                Relay::new(file, outbox.database.connect().await?, &outbox.database, cluster)
+                    .await?;
             serve(server, Vec::new(), Some(relay), stop_signal()?).await
         }
         OutboxCommand::Status(outbox) => status(outbox).await,
@@ -66,7 +68,7 @@ pub(crate) async fn execute(command: OutboxCommand) -> Result<()> {
 async fn open(args: &OutboxArgs) -> Result<(File, Database)> {
     let file = File::read(&args.file)?;
     let database = Database::connect(&args.database, &file.name).await?;
-    Ok((file, database))
+    Ok((file, database.requiring_primary()))
 }
 
 /// Unlike `println!`, it does not panic if the reader has ended.
@@ -101,6 +103,7 @@ async fn install(args: OutboxArgs, old: OldForm) -> Result<()> {
         lines.extend(upgrade_resets(&file));
     }
     output(&printable(&lines))?;
+    database.explain(database.prove_append().await).await.context("cannot install the outbox")?;
     let result =
         dialect.install(&database, &Installation { file: &file, tables: &tables, old }).await;
     warn(&dialect.warnings(&database).await.unwrap_or_default());
@@ -233,7 +236,8 @@ async fn drain(file: File, database: &Database, args: OutboxArgs) -> Result<()> 
     if args.cluster.nodes.is_empty() {
         return wait_for_relay(database, delay).await;
     }
-    let relay = Relay::connect(file, &args.database, connect_cluster(args.cluster).await?).await?;
+    let cluster = connect_cluster(args.cluster).await?;
+    let relay = Relay::new(file, database.sql.clone(), &args.database, cluster).await?;
     tokio::select! {
         never = Box::pin(relay.forward()) => match never {},
         result = wait_for_relay(database, delay) => result,

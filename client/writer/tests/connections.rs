@@ -32,8 +32,13 @@ fn tls_is_used_if_it_is_required_or_offered() {
     assert!(error.matches("no encryption").count() == 1 && !error.contains("at line"), "{error}");
     let error = replay(&format!("{url}?sslmode=verify-full")).expect_err("self-signed");
     assert!(error.contains("certificate"), "{error}");
-    replay(&format!("{url}?ssl=true&channel_binding=require")).expect("encrypted");
-    for query in ["sslrootcert=system", "sslmode=require&sslrootcert=/dev/null"] {
+    replay(&format!("{url}?sslmode=no-verify&sslrootcert=/dev/null")).expect("encrypted");
+    for query in [
+        "sslrootcert=system",
+        "sslmode=require&sslrootcert=/dev/null",
+        "sslrootcert=/dev/null",
+        "sslmode=require&channel_binding=require",
+    ] {
         let error = replay(&format!("{url}?{query}")).expect_err("no CA has issued it");
         assert!(error.contains("certificate") || error.contains("no CAs"), "{error}");
     }
@@ -64,6 +69,16 @@ fn the_error_for_a_certificate_that_only_psql_accepts_has_a_command_that_repairs
         assert!(error.contains("`openssl"), "{error}");
     }
     replay_with(&error.split('`').nth(1).unwrap().replace("HOST", "localhost")).expect("repaired");
+
+    // A public authority could have issued a certificate for another host.
+    let other_host = url.replace("@localhost", "@127.0.0.1");
+    for mode in ["verify-ca", "require"] {
+        let error = replay(&other_host.replace("verify-full", mode)).expect_err(mode);
+        assert!(
+            error.contains("not valid for name") && error.contains("sslmode=no-verify"),
+            "{error}"
+        );
+    }
 }
 
 #[test]
@@ -83,7 +98,9 @@ fn each_mode_of_mysql_checks_what_it_promises() {
         ("127.0.0.1", "", ""),
         ("127.0.0.1", "ssl-mode=REQUIRED", ""),
         ("127.0.0.1", "ssl-mode=DISABLED", "returned from database"),
-        ("127.0.0.1", "ssl-ca=DIR/server.crt", ""),
+        ("localhost", "ssl-ca=DIR/server.crt", ""),
+        ("127.0.0.1", "ssl-ca=DIR/server.crt", "ssl-mode=REQUIRED"),
+        ("127.0.0.1", "ssl-mode=VERIFY_CA&ssl-ca=DIR/server.crt", "ssl-mode=REQUIRED"),
         ("localhost", "ssl-ca=DIR/other.crt", "certificate"),
         ("localhost", "ssl-mode=VERIFY_IDENTITY", "certificate"),
         ("localhost", "ssl-mode=VERIFY_IDENTITY&ssl-ca=DIR/server.crt", ""),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Result, anyhow};
 use scatterhoard_writes::{PlainKind, PlainSql, Reason, Value};
 use tokio::time::timeout;
 
@@ -20,10 +20,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const LOCKS_PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) struct Database {
-    sql: PlainSql,
+    pub(super) sql: PlainSql,
     pub(super) names: Names,
-    /// `--schema`
-    pub(super) schema: Option<String>,
+    /// `--schema`. Unlike a schema in the URL, it hides the outboxes of other schemas.
+    pub(super) schema_flag: Option<String>,
 }
 
 /// A row of a result. A column of another type than the expected one counts as NULL.
@@ -31,20 +31,35 @@ pub(super) struct Database {
 pub(super) struct Record(Vec<Value>);
 
 impl Database {
-    pub(super) async fn connect(args: &DatabaseArgs, name: &str) -> Result<Self> {
-        let url = args.database.as_ref().expect("a required argument");
-        let sql = limited(CALL_TIMEOUT, PlainSql::connect(url, args.options()))
-            .await
-            .context("cannot connect to the database")?;
+    pub(super) async fn new(sql: PlainSql, args: &DatabaseArgs, name: &str) -> Result<Self> {
         let dialect: &dyn Dialect = match sql.kind() {
             PlainKind::MySql => &MySql,
             PlainKind::Postgres => &Postgres,
             PlainKind::Sqlite => &Sqlite,
         };
         let names = Names::new(dialect, "", name);
-        let mut database = Self { sql, names, schema: args.schema.clone() };
+        let mut database = Self { sql, names, schema_flag: args.schema.clone() };
         database.names = Names::new(dialect, &dialect.schema(&database).await?, name);
         Ok(database)
+    }
+
+    pub(super) async fn connect(args: &DatabaseArgs, name: &str) -> Result<Self> {
+        Self::new(args.connect().await?, args, name).await
+    }
+
+    /// Later queries fail on a read-only server, which may lack entries, and close their connections.
+    pub(super) fn requiring_primary(self) -> Self {
+        Self { sql: self.sql.requiring_primary(), ..self }
+    }
+
+    /// That of the tables whose rules name none.
+    pub(super) fn schema(&self) -> Option<&str> {
+        self.sql.schema()
+    }
+
+    /// See [`PlainSql::rejection`].
+    pub(super) async fn rejection(&self, sql: &str) -> Result<Option<String>> {
+        limited(CALL_TIMEOUT, async { Ok(self.sql.rejection(sql).await) }).await
     }
 
     pub(super) async fn fetch(&self, sql: &str) -> Result<Vec<Record>> {

@@ -17,6 +17,10 @@ const NAME_BYTES_MAX: usize = 24;
 /// A function of PostgreSQL has at most this number of arguments.
 const TEMPLATES_COUNT_MAX: usize = 100;
 
+/// A loader can read the old row after its invalidation: from a replica, or in a transaction with `REPEATABLE READ`, which is the
+/// default of MySQL. This covers the usual lag, and the usual request.
+const REPEAT_AFTER_MS_DEFAULT: u64 = 2000;
+
 /// Entries stay in the outbox for this delay, and must not reach the age at which it counts as failed.
 const REPEAT_AFTER_MS_MAX: u64 = 30_000;
 
@@ -24,10 +28,8 @@ const REPEAT_AFTER_MS_MAX: u64 = 30_000;
 #[serde(deny_unknown_fields)]
 struct FileText {
     name: String,
-    #[serde(default)]
-    reset_after: BTreeSet<Cause>,
-    #[serde(default)]
-    repeat_after_ms: u64,
+    reset_after: Option<BTreeSet<Cause>>,
+    repeat_after_ms: Option<u64>,
     tables: BTreeMap<String, RuleText>,
 }
 
@@ -83,6 +85,7 @@ impl File {
             "the name {name:?} must have 1 to {NAME_BYTES_MAX} lower-case letters, digits, _ or -"
         );
         ensure!(!tables.is_empty(), "it has no section like [tables.posts]");
+        let repeat_after_ms = repeat_after_ms.unwrap_or(REPEAT_AFTER_MS_DEFAULT);
         ensure!(
             repeat_after_ms <= REPEAT_AFTER_MS_MAX,
             "repeat_after_ms must be at most {REPEAT_AFTER_MS_MAX}"
@@ -94,7 +97,8 @@ impl File {
         Ok(Self {
             path: path.to_owned(),
             name,
-            reset_after,
+            reset_after: reset_after
+                .unwrap_or([Cause::Columns, Cause::Failover, Cause::Recovery].into()),
             repeat_after,
             rules: rules.collect::<Result<_>>()?,
         })

@@ -13,7 +13,7 @@ use anyhow::{Result, ensure};
 use async_trait::async_trait;
 
 use self::cascades::Ancestry;
-use self::catalog::Facts;
+use self::catalog::{Facts, stored_name};
 use self::syntax::MySql;
 use super::database::Database;
 use super::dialect::{Dialect, Installation, Reader};
@@ -40,12 +40,13 @@ impl Dialect for MySql {
     ) -> Result<Table<'a>> {
         if let Some(schema) = &rule.schema {
             ensure!(
-                database.fetch_one("SELECT DATABASE()").await?.text(0) == schema,
+                database.fetch_one("SELECT DATABASE()").await?.text(0)
+                    == stored_name(database, schema).await?,
                 "table {} is not in the database of the URL; give each database its own outbox",
                 rule.name
             );
         }
-        let facts = Facts::of(database, &rule.table, reader).await?;
+        let facts = Facts::of(database, &stored_name(database, &rule.table).await?, reader).await?;
         let relation = match facts.rows("table").next().map(|it| [it.text(1), it.text(2)]) {
             None => None,
             Some(["VIEW" | "SEQUENCE", _]) => Some(Relation::Other),
@@ -88,7 +89,7 @@ impl Dialect for MySql {
                     .push(format!("the trigger {} on {} is missing", trigger.name, trigger.table)),
             }
         }
-        let ids = join(ancestry.facts[&rule.table].rows("ids").map(|it| it.text(1)), " ");
+        let ids = join(ancestry.facts[&ancestry.table].rows("ids").map(|it| it.text(1)), " ");
         if ids.is_empty() {
             let text = "TRUNCATE goes unnoticed, because the account that has installed the outbox lacks the right PROCESS; \
                 grant it, or run `outbox reset` after each TRUNCATE";
@@ -130,9 +131,6 @@ impl Dialect for MySql {
 
     async fn access_faults(&self, database: &Database) -> Result<Vec<String>> {
         let names = &database.names;
-        if database.fetch_one("SELECT @@read_only OR @@innodb_read_only").await?.integer(0) == 1 {
-            return Ok(vec!["the server is read-only; an outbox needs the primary".to_owned()]);
-        }
         let probes = [
             (
                 Object::Entries,

@@ -3,10 +3,11 @@
 mod access;
 mod function;
 pub(super) mod install;
+mod own_schema;
 mod script;
 pub(super) mod syntax;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use async_trait::async_trait;
 
 use self::syntax::Postgres;
@@ -25,25 +26,8 @@ const NEEDS_ROW_TRIGGERS: &str = "(relkind = 'p' OR c.oid IN (SELECT inhrelid FR
 
 #[async_trait(?Send)]
 impl Dialect for Postgres {
-    /// The schema of the search path that has the outbox, even if this role may not use it, or else its first one.
     async fn schema(&self, database: &Database) -> Result<String> {
-        if let Some(schema) = &database.schema {
-            return Ok(schema.clone());
-        }
-        let sql = format!(
-            "SELECT coalesce((SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
-             WHERE c.oid = {}), (SELECT min(nspname::text) FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace, \
-             regexp_split_to_table(current_setting('search_path'), ' *, *') AS part \
-             WHERE relname = '{}' AND part IN (nspname, quote_ident(nspname))), current_schema())::text",
-            relation_id(None, &database.names.base),
-            database.names.base
-        );
-        let schema = database.fetch_one(&sql).await?.text(0).to_owned();
-        ensure!(
-            !schema.is_empty(),
-            "the search path has no schema that this role may use; add --schema"
-        );
-        Ok(schema)
+        own_schema::place(database).await
     }
 
     async fn is_installed(&self, database: &Database) -> Result<bool> {
@@ -242,7 +226,7 @@ fn templates_id(names: &Names) -> String {
 }
 
 fn table_id(database: &Database, rule: &Rule) -> String {
-    relation_id(rule.schema.as_deref().or(database.schema.as_deref()), &rule.table)
+    relation_id(rule.schema.as_deref().or(database.schema()), &rule.table)
 }
 
 pub(super) fn unchecked_table<'a>(rule: &'a Rule, schema: &str) -> Table<'a> {
@@ -309,10 +293,15 @@ fn has_current_key(names: &Names) -> String {
 fn own_functions(names: &Names) -> String {
     format!(
         "SELECT p.oid FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace
-  WHERE nspname = {} AND proname SIMILAR TO '{}[_][0-9a-f]{{8}}'",
+  WHERE nspname = {} AND {}",
         literal(&names.schema),
-        names.base.replace('_', "[_]")
+        has_own_name(names)
     )
+}
+
+/// A condition for a row of `pg_proc`.
+fn has_own_name(names: &Names) -> String {
+    format!("proname SIMILAR TO '{}[_][0-9a-f]{{8}}'", names.base.replace('_', "[_]"))
 }
 
 /// A condition for the trigger `t`. Its function stays behind when the outbox moves to another schema.

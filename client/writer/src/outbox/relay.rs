@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use scatterhoard_client::{Cluster, Value};
+use scatterhoard_writes::PlainSql;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
@@ -76,13 +77,19 @@ fn has_passed(time: Option<Instant>) -> bool {
 }
 
 impl Relay {
-    pub(crate) async fn connect(file: File, args: &DatabaseArgs, cluster: Cluster) -> Result<Self> {
-        let database = Database::connect(args, &file.name).await?;
+    /// It also starts on a read-only server, and then waits for the primary.
+    pub(crate) async fn new(
+        file: File,
+        sql: PlainSql,
+        args: &DatabaseArgs,
+        cluster: Cluster,
+    ) -> Result<Self> {
+        let database = Database::new(sql, args, &file.name).await?;
         database.ensure_installed().await?;
         let lag = database.lag().await.context("cannot read the outbox")?;
         let health = Health::new(&file.name, lag);
         Ok(Self {
-            database,
+            database: database.requiring_primary(),
             cluster,
             file: RefCell::new(Rc::new(file)),
             events: RefCell::default(),

@@ -185,6 +185,23 @@ impl Database {
         Ok(())
     }
 
+    /// Fails if an existing outbox would make the writes of the application fail. Drops it if it is only the copy of a schema:
+    /// that of Rails lacks the defaults of its columns.
+    pub(super) async fn prove_append(&self) -> Result<()> {
+        if !self.is_installed().await? {
+            return Ok(());
+        }
+        let Some(error) = self.rejection(&self.names.trial_append()).await? else { return Ok(()) };
+        let is_copy = self.entries_count().await? == 0
+            && self.recorded().await.unwrap_or_default().installed.is_empty();
+        ensure!(
+            is_copy,
+            "its table refuses entries: {error}; undo the change of that table, or run `outbox uninstall --force`, `outbox install` \
+             and `outbox reset`"
+        );
+        self.migrate(&[self.names.dialect.drop_table(&self.names.entries)]).await
+    }
+
     pub(super) async fn is_installed(&self) -> Result<bool> {
         self.names.dialect.is_installed(self).await
     }

@@ -221,10 +221,11 @@ async fn script(
   created REAL NOT NULL DEFAULT ({}),
   name TEXT NOT NULL);
 {}
-",
+{}",
         names.entries,
         names.dialect.now(),
-        names.create_templates()
+        names.create_templates(),
+        names.trial_append()
     );
     let mut obsolete = installed_triggers(database).await?;
     for table in tables {

@@ -67,20 +67,17 @@ impl Cause {
 
 impl Stamp<'_> {
     /// Returns true if its event has happened since the last stamp.
-    pub(super) fn shows_event(&self, last: Option<&str>, file: &File) -> bool {
-        let generations = || Generations::parse(&self.text);
+    pub(super) fn shows_event(&self, last: Option<&str>) -> bool {
         match (self.cause, last) {
             (Cause::Skips, _) => self.text != "0" && last != Some(&self.text),
+            (_, None) => false,
             (Cause::Recovery, Some(last)) => {
-                generations().is_recovery_of(&Generations::parse(last))
+                Generations::parse(&self.text).is_recovery_of(&Generations::parse(last))
             }
-            // The stored stamp may be among the lost writes.
-            (Cause::Recovery, None) => {
-                self.cause.resets(file) && generations().is_recovery_of(&Generations::default())
-            }
-            (Cause::Columns | Cause::Failover | Cause::Triggers | Cause::Truncation, last) => {
-                last.is_some_and(|it| it != self.text)
-            }
+            (
+                Cause::Columns | Cause::Failover | Cause::Triggers | Cause::Truncation,
+                Some(last),
+            ) => last != self.text,
         }
     }
 }

@@ -54,6 +54,11 @@ pub(super) trait Syntax {
         format!("(({list}) IN ({})) IS TRUE", self.rows(rows))
     }
 
+    /// Also drops the triggers that depend on it.
+    fn drop_table(&self, table: &str) -> String {
+        format!("DROP TABLE IF EXISTS {table}")
+    }
+
     /// Ends an `INSERT` into the table of templates. `assignment`: the change of an existing row.
     fn on_existing_id(&self, assignment: Option<&str>) -> String {
         let action = assignment.map_or("NOTHING".to_owned(), |it| format!("UPDATE SET {it}"));
@@ -180,6 +185,15 @@ impl Names {
 
     pub(super) fn append(&self) -> String {
         format!("INSERT INTO {} (template, name)", self.entries)
+    }
+
+    /// Statements that append an entry and undo that, inside of a transaction.
+    pub(super) fn trial_append(&self) -> String {
+        format!(
+            "SAVEPOINT scatterhoard_trial;\n{} VALUES (0, '');\nROLLBACK TO SAVEPOINT scatterhoard_trial;\n\
+             RELEASE SAVEPOINT scatterhoard_trial;\n",
+            self.append()
+        )
     }
 
     pub(super) fn append_reset(&self, rule: &Rule, condition: &str) -> String {

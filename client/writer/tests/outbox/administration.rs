@@ -177,7 +177,7 @@ fn default_grants_hidden_entries_and_namesakes_are_reported() {
     for table in [OUTBOX, "scatterhoard_templates_cache"] {
         site.sql(&format!("ALTER TABLE {table} ENABLE ROW LEVEL SECURITY"));
         site.log_in("app");
-        site.warns("status", &format!("hides public.{table}"));
+        site.warns("status", &format!("hides scatterhoard_outbox.{table}"));
         site.log_in("relay");
         site.fails("status", "row-level security");
         let relay = site.relay();
@@ -188,9 +188,9 @@ fn default_grants_hidden_entries_and_namesakes_are_reported() {
     site.sql(&format!("REVOKE DELETE ON {OUTBOX} FROM relay"));
     site.warns("status", "GRANT DELETE");
     site.sql(&format!(
-        "REVOKE ALL ON {OUTBOX} FROM relay; REVOKE ALL ON SCHEMA public FROM PUBLIC"
+        "REVOKE ALL ON {OUTBOX} FROM relay; REVOKE ALL ON SCHEMA public, scatterhoard_outbox FROM PUBLIC"
     ));
-    site.fails("status", "GRANT USAGE ON SCHEMA public TO relay");
+    site.fails("status", "GRANT USAGE ON SCHEMA scatterhoard_outbox TO relay");
     site.fails("status", "GRANT SELECT, DELETE");
 }
 

@@ -23,14 +23,14 @@ fn wait_for_stamp(site: &Site, cause: &str) {
 fn changed_columns_and_a_promotion_cause_a_warning_or_a_reset() {
     let mut site = Site::postgres();
     site.sql(POSTS);
-    site.install(BY_ID);
+    site.install(&format!("reset_after = []\n{BY_ID}"));
     site.cache(&["post:1"]);
     let warning = site.relay();
     site.sql("ALTER TABLE posts ADD briefly integer; ALTER TABLE posts DROP briefly");
     wait_for_log(&warning, "may be old, because its columns");
     assert_eq!(site.call::<Vec<String>>(&["KEYS", "*"]), ["post:1"]);
 
-    site.write_file(&format!("reset_after = ['columns', 'failover']\n{BY_ID}"));
+    site.write_file(BY_ID);
     let resetting = site.writer(2, "outbox run --nodes NODE");
     wait_for_stamp(&site, "columns");
     drop(resetting);
@@ -61,13 +61,14 @@ fn a_start_from_an_old_snapshot_resets_but_a_reshape_does_not() {
     site.node.start(command).unwrap();
     wait_ready([&mut site.node], hoard::check_ready).unwrap();
     site.sql(POSTS);
-    site.install(&format!("reset_after = ['recovery']\n{BY_ID}"));
+    site.install(BY_ID);
     site.cache(&["post:1"]);
     site.call::<()>(&["SAVE"]);
     let relay = site.relay();
     site.check("UPDATE posts SET likes = 1", &["post:1"], &[]);
     site.node.kill();
     site.node.restart().unwrap();
+    wait_ready([&mut site.node], hoard::check_ready).unwrap();
     wait_for_count(&relay, "resets", "recovery", 1);
     assert_eq!(site.cached(&["post:1"]), [""; 0]);
 
@@ -80,6 +81,41 @@ fn a_start_from_an_old_snapshot_resets_but_a_reshape_does_not() {
         keys.iter().any(|key| site.call::<String>(&["GET", key]).matches(',').count() == 4)
     });
     assert_eq!(site.cached(&["post:1"]), ["post:1"]);
+
+    // A restart of the relay is no event, whichever stamps it may read and store.
+    drop(relay);
+    for (user, rights) in [
+        ("all", "+@all"),
+        ("least", "+select"),
+        ("probe", "+hoard.probe"),
+        ("read", "+hoard.probe +get"),
+    ] {
+        let rules = format!(
+            "ACL SETUSER {user} on >secret ~* +cluster|slots +del +hoard.invalidate {rights}"
+        );
+        site.call::<()>(&Vec::from_iter(rules.split(' ')));
+        if user == "read" {
+            site.call::<Vec<String>>(&["KEYS", "scatterhoard:*"])
+                .iter()
+                .for_each(|key| site.call::<()>(&["DEL", key]));
+        }
+        let _relay =
+            site.writer(1, &format!("outbox run --nodes NODE --user {user} --password secret"));
+        site.check("UPDATE posts SET likes = 2 WHERE id = 2", &["post:2"], &[]);
+        site.check("UPDATE posts SET likes = 3 WHERE id = 2", &["post:2"], &[]);
+        assert_eq!(site.cached(&["post:1"]), ["post:1"], "{user}");
+    }
+}
+
+#[test]
+fn by_default_a_row_from_an_older_snapshot_does_not_stay_cached() {
+    let site = Site::sqlite();
+    site.sql(POSTS);
+    fs::write(site.file(), format!("name = 'cache'\n{BY_ID}")).unwrap();
+    site.succeeds("install");
+    let _relay = site.relay();
+    site.check("DELETE FROM posts WHERE id = 1", &["post:1"], &["post:2"]);
+    assert!(site.call::<String>(&["INFO", "commandstats"]).contains("cmdstat_del:calls=2,"));
 }
 
 #[test]

@@ -8,5 +8,7 @@ mod mysql;
 mod postgres;
 mod recorded;
 mod rows;
+mod schemas;
+mod servers;
 mod site;
 mod sqlite;

@@ -5,9 +5,10 @@ use std::process::Command;
 use std::{env, fs, thread};
 
 use scatterhoard_launch::mysql::MySql;
+use scatterhoard_launch::wait_until;
 
 use crate::mysql;
-use crate::site::{BY_ID, OUTBOX, Site, wait_for_page};
+use crate::site::{BY_ID, OUTBOX, Site, TIMEOUT, wait_for_page};
 
 const ODD: &str = r"é's %?;\$ :xa0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
 const PAIR: &str = "pair:a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
@@ -181,6 +182,11 @@ fn the_released_writer_relays_and_removes_a_current_outbox() {
     let released = released_writer();
     for mut site in [Site::sqlite, Site::postgres, Site::mysql].into_iter().map(|start| start()) {
         site.sql("CREATE TABLE posts (id integer, likes integer); INSERT INTO posts VALUES (1, 0)");
+        if site.postgres.is_some() {
+            // It does not know the schema of new outboxes, which this role cannot create.
+            site.sql("CREATE ROLE owner LOGIN; GRANT CREATE ON SCHEMA public TO owner; ALTER TABLE posts OWNER TO owner");
+            site.log_in("owner");
+        }
         site.install(BY_ID);
         site.program.clone_from(&released);
         let relay = site.relay();
@@ -229,9 +235,14 @@ fn drain_printed(release: &str, site: &Site) {
     site.cache(&keys);
     let _relay = site.writer(2, &format!("outbox run {flags} --nodes NODE"));
     site.wait_until_removed("item:1");
-    // The relay deletes the old entry, for which the status would fail, before it reads this one.
     site.sql(&format!("INSERT INTO {table} VALUES (2)"));
     site.wait_until_removed("item:2");
+    // The status would fail for the old entry.
+    let outbox = match site.postgres {
+        Some(_) => r#""Shop"."scatterhoard_outbox_printed-2""#,
+        None => "`scatterhoard_outbox_printed-2`",
+    };
+    wait_until("the outbox is empty", TIMEOUT, || site.count(outbox) == 0);
     site.succeeds(&format!("status {flags}"));
     site.succeeds(&format!("uninstall {flags}"));
     assert_eq!(site.cached(&keys), ["item:3"]);

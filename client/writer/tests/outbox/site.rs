@@ -18,6 +18,9 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const WRITER: &str = env!("CARGO_BIN_EXE_hoard-writer");
 pub(crate) const OUTBOX: &str = "scatterhoard_outbox_cache";
 
+/// Only the statements of the tests find the outbox without its schema.
+const SEARCH_PATH: &str = "public,scatterhoard_outbox";
+
 pub(crate) const POSTS: &str =
     "CREATE TABLE posts (id integer PRIMARY KEY, slug text UNIQUE, likes integer);
     INSERT INTO posts VALUES (1, 'a', 0), (2, 'b', 0), (3, 'c', 0);";
@@ -45,6 +48,10 @@ impl Site {
         [Self::sqlite, Self::postgres].into_iter().map(|start| start())
     }
 
+    pub(crate) fn servers() -> impl Iterator<Item = Self> {
+        [Self::postgres, Self::mysql].into_iter().map(|start| start())
+    }
+
     pub(crate) fn postgres() -> Self {
         Self::start(Some(Postgres::start()), None)
     }
@@ -54,20 +61,31 @@ impl Site {
     }
 
     pub(crate) fn mysql() -> Self {
-        Self::start(None, Some(MySql::start(&[])))
+        Self::mysql_with(&[])
+    }
+
+    pub(crate) fn mysql_with(flags: &[&str]) -> Self {
+        Self::start(None, Some(MySql::start(flags)))
     }
 
     fn start(postgres: Option<Postgres>, mysql: Option<MySql>) -> Self {
         let ports = PortBlock::reserve();
         let mut node = Server::temporary(&env::temp_dir(), ports.ports(0)).expect("a directory");
-        node.start(hoard::command(&hoard_program(), node.ports))
-            .expect("hoard is built, or HOARD_BIN names it");
+        let mut command = hoard::command(&hoard_program(), node.ports);
+        command.args(["--fsync", "off"]);
+        node.start(command).expect("hoard is built, or HOARD_BIN names it");
         wait_ready([&mut node], hoard::check_ready).expect("the node starts");
         let file = format!("sqlite://{}/app.db?mode=rwc", node.home().display());
         let url =
             postgres.as_ref().map(Postgres::url).or(mysql.as_ref().map(MySql::url)).unwrap_or(file);
         let runtime = Runtime::new().expect("a runtime");
-        let sql = runtime.block_on(PlainSql::connect(&url, SqlOptions::new())).expect("connected");
+        let path = postgres
+            .as_ref()
+            .map(|_| format!("&options[search_path]={SEARCH_PATH}"))
+            .unwrap_or_default();
+        let sql = runtime
+            .block_on(PlainSql::connect(&format!("{url}{path}"), SqlOptions::new(), None))
+            .expect("connected");
         Self { program: WRITER.into(), node, url, sql, runtime, postgres, mysql, ports }
     }
 
@@ -98,6 +116,7 @@ impl Site {
     pub(crate) fn session(&self, script: &str) -> Process {
         let mut psql = Command::new("psql");
         psql.args(["-Xq", "-v", "ON_ERROR_STOP=1", &self.url])
+            .env("PGOPTIONS", format!("-c search_path={SEARCH_PATH}"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut session = Process::spawn(&mut psql).expect("psql is installed");
@@ -117,8 +136,11 @@ impl Site {
         self.node.home().join("outbox.toml")
     }
 
+    /// Without the default repetition, each check ends two seconds earlier.
     pub(crate) fn write_file(&self, tables: &str) {
-        fs::write(self.file(), format!("name = 'cache'\n{tables}")).expect("writable");
+        let repetition =
+            if tables.contains("repeat_after_ms") { "" } else { "repeat_after_ms = 0\n" };
+        fs::write(self.file(), format!("name = 'cache'\n{repetition}{tables}")).expect("writable");
     }
 
     #[track_caller]

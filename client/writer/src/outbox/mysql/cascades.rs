@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
 
-use super::catalog::Facts;
+use super::catalog::{Facts, stored_name};
 use crate::outbox::database::{Database, Record};
 use crate::outbox::dialect::Reader;
 
@@ -40,7 +40,8 @@ pub(super) struct Watched<'a> {
 
 /// The references from a table to its parents, and from those to theirs.
 pub(super) struct Ancestry {
-    table: String,
+    /// As in the catalog.
+    pub(super) table: String,
     references: Vec<Reference>,
     /// Those of each of these tables.
     pub(super) facts: BTreeMap<String, Facts>,
@@ -58,9 +59,9 @@ impl Action {
 
 impl Ancestry {
     pub(super) async fn of(database: &Database, table: &str, reader: Reader) -> Result<Self> {
-        let mut it =
-            Self { table: table.to_owned(), references: Vec::new(), facts: BTreeMap::new() };
-        let mut next = Some(table.to_owned());
+        let table = stored_name(database, table).await?;
+        let mut next = Some(table.clone());
+        let mut it = Self { table, references: Vec::new(), facts: BTreeMap::new() };
         while let Some(name) = next {
             let facts = Facts::of(database, &name, reader).await?;
             it.references.extend(references(&name, &facts)?);

@@ -27,7 +27,8 @@ pub(super) struct Installed {
 
 impl Facts {
     pub(super) async fn of(database: &Database, table: &str, reader: Reader) -> Result<Self> {
-        let wanted = format!("CONVERT({} USING utf8mb3) COLLATE utf8mb3_bin", hexadecimal(table));
+        // A literal takes the collation of the catalog, which depends on `lower_case_table_names`.
+        let wanted = format!("_utf8mb4 {}", hexadecimal(table));
         let procedure = quoted(&database.names.plain("inspect"));
         Ok(Self(match reader {
             Reader::Installer => database.fetch(&queries(&database.names, &wanted)).await?,
@@ -51,6 +52,14 @@ impl Facts {
             definer: row.text(6).to_owned(),
         })
     }
+}
+
+/// The spelling of a table or database in the catalog.
+pub(super) async fn stored_name(database: &Database, name: &str) -> Result<String> {
+    let lower = name.to_lowercase();
+    let is_lowered = lower != name
+        && database.fetch_one("SELECT @@lower_case_table_names = 1").await?.integer(0) == 1;
+    Ok(if is_lowered { lower } else { name.to_owned() })
 }
 
 /// Those of all tables.

@@ -171,6 +171,11 @@ pub(super) async fn printed(
 ) -> Result<String> {
     let names = &database.names;
     let mut steps = Vec::from(create_tables(names));
+    // The client stops at the first error, so a table that refuses entries gets no triggers.
+    steps.extend(
+        ["START TRANSACTION", &format!("{} VALUES (0, '')", names.append()), "ROLLBACK"]
+            .map(str::to_owned),
+    );
     steps.push(mark(names));
     for procedure in catalog::procedures(database).await? {
         steps.extend([drop_procedure(&procedure.name), procedure.create()]);

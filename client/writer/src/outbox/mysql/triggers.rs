@@ -40,7 +40,7 @@ pub(super) fn needed(names: &Names, table: &Table<'_>, ancestry: &Ancestry) -> V
     let each = |row| join(table.rule.templates.iter().map(|it| writer.append_row(it, row)), "");
     let changed = table.rule.templates.iter().filter(|it| !it.is_constant());
     let update = each("OLD") + &join(changed.map(|it| writer.append_changed(it)), "");
-    let own = &table.rule.table;
+    let own = &ancestry.table;
     let mut triggers = vec![
         writer.trigger(own, "AFTER INSERT", &each("NEW")),
         writer.trigger(own, "AFTER UPDATE", &update),

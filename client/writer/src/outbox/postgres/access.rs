@@ -89,7 +89,6 @@ pub(super) async fn faults(database: &Database) -> Result<Vec<String>> {
          UNION SELECT format('%s has lost its column %s; run `outbox uninstall --force`, `outbox install` and `outbox reset`', {TABLE}, name)
          FROM pg_class o, unnest(ARRAY['id', 'template', 'created', 'name']::name[]) AS name
          WHERE o.oid = {entries} AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = o.oid AND attname = name)
-         UNION SELECT 'this server is a standby, which may lack entries; connect to the primary' WHERE pg_is_in_recovery()
          UNION SELECT 'the table of the templates is missing; run `outbox install`' WHERE {templates} IS NULL AND {entries} IS NOT NULL
          ORDER BY 1",
         entries = entries_id(names),

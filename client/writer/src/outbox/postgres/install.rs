@@ -6,17 +6,20 @@
 //! The form of release 0.1.4 has the primary key `(id)`, no counter of skipped appends, and triggers that do not depend on the
 //! outbox. The names are the same, so its relays work on both forms.
 
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 
 use super::access::{can_append, skips_count};
 use super::script::{Step, statement};
 use super::{
     appends_here, dollar_quoted, entries_id, function, has_current_key, literal, needed_triggers,
-    own_functions, own_triggers, parts, templates_id,
+    own_functions, own_schema, own_triggers, parts, templates_id,
 };
 use crate::outbox::database::Database;
 use crate::outbox::dialect::{Installation, OldForm};
-use crate::outbox::file::{File, Rule};
+use crate::outbox::file::Rule;
 use crate::outbox::schema::Table;
 use crate::outbox::syntax::{Names, join, quoted};
 
@@ -29,31 +32,52 @@ const OWNS_TABLE: &str =
 
 /// One statement, for a migration.
 pub(in crate::outbox) fn printed(names: &Names, installation: &Installation<'_>) -> String {
-    statement(names, &was_installed(names), &steps(names, installation, Vec::new()))
+    let functions = function_names(names, &installation.file.rules);
+    statement(names, &was_installed(names), &functions, &steps(names, installation, Vec::new()))
 }
 
 pub(super) async fn install(database: &Database, installation: &Installation<'_>) -> Result<()> {
     let names = &database.names;
     let found = database.fetch_one(&format!("SELECT ({})::text", was_installed(names))).await?;
-    let drops = drops_by_table(database, &installation.file.rules).await?;
-    commit_each(database, found.text(0), &steps(names, installation, drops)).await
+    let functions = function_names(names, &installation.file.rules);
+    let steps = steps(names, installation, drops_by_table(database, &functions).await?);
+    commit_each(database, found.text(0), &functions, &steps).await
 }
 
 pub(super) async fn drop_triggers(database: &Database) -> Result<()> {
-    commit_each(database, "true", &drops_by_table(database, &[]).await?).await
+    let none = BTreeSet::new();
+    commit_each(database, "true", &none, &drops_by_table(database, &none).await?).await
 }
 
-async fn commit_each(database: &Database, was_installed: &str, steps: &[Step]) -> Result<()> {
-    for step in steps.chunks(1) {
-        database.execute_patiently(&statement(&database.names, was_installed, step)).await?;
+/// The step for a table gets only the functions of its own triggers. All of them would make the installation quadratic.
+async fn commit_each(
+    database: &Database,
+    was_installed: &str,
+    functions: &BTreeSet<String>,
+    steps: &[Step],
+) -> Result<()> {
+    for step in steps {
+        let mut relevant = Cow::Borrowed(functions);
+        if let Some(id) = &step.table_id {
+            let sql = format!(
+                "SELECT proname::text FROM pg_trigger JOIN pg_proc f ON f.oid = tgfoid WHERE tgrelid IN (SELECT id FROM {})",
+                parts(id)
+            );
+            let found = database.texts(&sql).await?.into_iter();
+            relevant = Cow::Owned(found.filter(|it| functions.contains(it)).collect());
+        }
+        let sql = statement(&database.names, was_installed, &relevant, std::slice::from_ref(step));
+        database.execute_patiently(&sql).await?;
     }
     Ok(())
 }
 
 /// One statement that drops all objects.
 pub(in crate::outbox) fn uninstall(names: &Names) -> String {
-    let finish = drop_other_functions(names, &[]) + &names.drop_tables();
-    statement(names, "true", &[Step { plan: plan_drops(names, &[], &own_triggers(names)), finish }])
+    let finish =
+        drop_other_functions(names) + &names.drop_tables() + &own_schema::drop_if_empty(names);
+    let step = Step { plan: plan_drops(&own_triggers(names)), finish, table_id: None };
+    statement(names, "true", &BTreeSet::new(), &[step])
 }
 
 fn was_installed(names: &Names) -> String {
@@ -63,31 +87,31 @@ fn was_installed(names: &Names) -> String {
 fn steps(names: &Names, installation: &Installation<'_>, drops: Vec<Step>) -> Vec<Step> {
     let Installation { file, tables, old } = *installation;
     let prepare = [
+        own_schema::create(names),
         create_tables(names),
         if old == OldForm::Upgrade { upgrade_key(names) } else { String::new() },
         create_counter(names),
         set_rights(names),
+        own_schema::allow_dumps(names),
         names.announce_templates(file),
     ];
-    let swaps = tables.iter().map(|table| install_table(names, file, table));
-    let plans = [prepare.join("\n")].into_iter().chain(swaps);
+    let first = Step { plan: prepare.join("\n"), ..Step::default() };
+    let swaps = tables.iter().map(|table| install_table(names, table));
     // While a function cannot append, it may have skipped an entry after the reset of its table.
     let finish = format!(
         "{}\n{}
-IF {} > 0 AND NOT EXISTS ({} AND proname = ANY ({}) AND NOT ({})) THEN
+IF {} > 0 AND NOT EXISTS ({} AND proname = ANY (functions) AND NOT ({})) THEN
   ALTER SEQUENCE {} RESTART WITH 2;
 END IF;",
-        drop_other_functions(names, &file.rules),
+        drop_other_functions(names),
         names.record_templates(file),
         skips_count(names),
         own_functions(names),
-        function_names(names, &file.rules),
         can_append(names),
         names.skips,
     );
-    let last =
-        Step { plan: plan_drops(names, &file.rules, &other_triggers(names, &file.rules)), finish };
-    plans.map(|plan| Step { plan, ..Step::default() }).chain(drops).chain([last]).collect()
+    let last = Step { plan: plan_drops(&other_triggers(names)), finish, table_id: None };
+    [first].into_iter().chain(swaps).chain(drops).chain([last]).collect()
 }
 
 /// A vacuum that truncates the table would block the writes of the application. The id alone is not unique, because a
@@ -213,7 +237,7 @@ END IF;",
 /// The locks wait for the open writes of the table, so the reset follows all that had other triggers, or appended nothing.
 /// `WHEN` is always true, but makes the trigger depend on the outbox: `DROP` is refused, or takes the trigger
 /// along. `ALWAYS` includes sessions with `session_replication_role = replica`.
-fn install_table(names: &Names, file: &File, table: &Table<'_>) -> String {
+fn install_table(names: &Names, table: &Table<'_>) -> Step {
     let name = function::name(names, table.rule);
     let function = format!("{}.{}()", quoted(&names.schema), quoted(&name));
     let table_id = regclass(&table.sql) + "::oid";
@@ -222,10 +246,11 @@ fn install_table(names: &Names, file: &File, table: &Table<'_>) -> String {
   OR tgrelid IN (SELECT id FROM {}) AND (starts_with(tgname, '{name}_') OR {}))",
         own_triggers(names),
         parts(&table_id),
-        other_triggers(names, &file.rules)
+        other_triggers(names)
     );
-    format!(
+    let plan = format!(
         "
+functions := functions || '{name}'::name;
 {install_function}
 IF needs_reset THEN targets := targets || {table_id}; END IF;
 kept := ARRAY[]::oid[];
@@ -256,19 +281,19 @@ END LOOP;
         function_text = literal(&function),
         entries_id = entries_id(names),
         entries = literal(&names.entries),
-        drops = plan_drops(names, &file.rules, &replaced),
+        drops = plan_drops(&replaced),
         reset = names.append_reset(table.rule, "needs_reset AND was_installed"),
-    )
+    );
+    Step { plan, finish: String::new(), table_id: Some(table_id) }
 }
 
-fn function_names(names: &Names, rules: &[Rule]) -> String {
-    let all = rules.iter().map(|rule| literal(&function::name(names, rule)));
-    format!("ARRAY[{}]::name[]", join(all, ", "))
+fn function_names(names: &Names, rules: &[Rule]) -> BTreeSet<String> {
+    rules.iter().map(|rule| function::name(names, rule)).collect()
 }
 
-/// A condition for [`triggers`].
-fn other_triggers(names: &Names, kept: &[Rule]) -> String {
-    format!("{} AND proname <> ALL ({})", own_triggers(names), function_names(names, kept))
+/// A condition for [`triggers`]: those that no rule of the file needs.
+fn other_triggers(names: &Names) -> String {
+    format!("{} AND proname <> ALL (functions)", own_triggers(names))
 }
 
 /// Without the row trigger of a partition, which is dropped with that of its parent.
@@ -279,40 +304,41 @@ fn triggers(condition: &str) -> String {
     )
 }
 
-/// Only the owner of a table can drop a trigger. Another role drops its function, unless one of the `kept` rules needs that.
-fn plan_drops(names: &Names, kept: &[Rule], condition: &str) -> String {
+/// Only the owner of a table can drop a trigger. Another role drops its function, unless a rule needs that.
+fn plan_drops(condition: &str) -> String {
     format!(
-        "FOR item IN SELECT tgname, tgrelid, tgfoid, {OWNS_TABLE} OR proname = ANY ({}) AS keeps_function {}
+        "FOR item IN SELECT tgname, tgrelid, tgfoid, {OWNS_TABLE} OR proname = ANY (functions) AS keeps_function {}
 LOOP
   targets := targets || item.tgrelid;
   drops := drops || CASE WHEN item.keeps_function
     THEN concat_ws(' ', 'DROP TRIGGER IF EXISTS', quote_ident(item.tgname), 'ON', item.tgrelid::regclass)
     ELSE concat_ws(' ', 'DROP FUNCTION IF EXISTS', item.tgfoid::regprocedure, 'CASCADE') END;
 END LOOP;",
-        function_names(names, kept),
         triggers(condition)
     )
 }
 
 /// A step for each table with triggers of other rules.
-async fn drops_by_table(database: &Database, kept: &[Rule]) -> Result<Vec<Step>> {
-    let others = other_triggers(&database.names, kept);
-    let sql = format!("SELECT DISTINCT tgrelid::bigint {} ORDER BY 1", triggers(&others));
-    let steps = database.fetch(&sql).await?.into_iter().map(|row| Step {
-        plan: plan_drops(
-            &database.names,
-            kept,
-            &format!("tgrelid = {} AND {others}", row.integer(0)),
-        ),
-        ..Step::default()
+async fn drops_by_table(database: &Database, functions: &BTreeSet<String>) -> Result<Vec<Step>> {
+    let sql = format!(
+        "SELECT DISTINCT tgrelid::bigint, proname::text {}",
+        triggers(&own_triggers(&database.names))
+    );
+    let rows = database.fetch(&sql).await?;
+    let ids: BTreeSet<_> =
+        rows.iter().filter(|it| !functions.contains(it.text(1))).map(|it| it.integer(0)).collect();
+    let steps = ids.into_iter().map(|id| Step {
+        plan: plan_drops(&format!("tgrelid = {id} AND {}", other_triggers(&database.names))),
+        finish: String::new(),
+        table_id: Some(format!("{id}::oid")),
     });
     Ok(steps.collect())
 }
 
 /// That of an earlier owner stays. Without triggers, it does no harm.
-fn drop_other_functions(names: &Names, kept: &[Rule]) -> String {
+fn drop_other_functions(names: &Names) -> String {
     format!(
-        "FOR item IN {} AND proname <> ALL ({})
+        "FOR item IN {} AND proname <> ALL (functions)
 LOOP
   BEGIN
     EXECUTE concat_ws(' ', 'DROP FUNCTION', item.oid::regprocedure);
@@ -320,7 +346,6 @@ LOOP
   END;
 END LOOP;
 ",
-        own_functions(names),
-        function_names(names, kept)
+        own_functions(names)
     )
 }

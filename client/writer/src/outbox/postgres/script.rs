@@ -4,6 +4,8 @@
 //! It first plans its changes. Only their tables are locked, and all are released before a wait of the application reaches
 //! `deadlock_timeout`. The next attempt waits for the transactions that were in the way, without queueing for their locks.
 
+use std::collections::BTreeSet;
+
 use super::{dollar_quoted, has_current_key, parts};
 use crate::outbox::database::LOCKS_PATIENCE;
 use crate::outbox::syntax::{Names, join};
@@ -15,13 +17,22 @@ pub(super) struct Step {
     pub(super) plan: String,
     /// Follows these statements.
     pub(super) finish: String,
+    /// An expression for the OID of a table, if the step changes only its triggers and those of its descendants.
+    pub(super) table_id: Option<String>,
 }
 
 /// It excludes other installations. `was_installed`: a condition that is false for the first one, which resets nothing.
-pub(super) fn statement(names: &Names, was_installed: &str, steps: &[Step]) -> String {
+/// `functions`: those whose triggers stay.
+pub(super) fn statement(
+    names: &Names,
+    was_installed: &str,
+    functions: &BTreeSet<String>,
+    steps: &[Step],
+) -> String {
     let body = format!(
         "DECLARE item record; kept oid[]; targets oid[]; drops text[]; changes text[]; command text;
   was_installed boolean := {was_installed};
+  functions name[] := ARRAY[{functions}]::name[];
   is_current boolean; needs_reset boolean; awaited regclass; holders text[]; release_at timestamptz;
   give_up_at timestamptz := clock_timestamp() + interval '{patience} s';
   usual_timeout text := current_setting('lock_timeout');
@@ -54,6 +65,7 @@ END;
 END LOOP;
 PERFORM set_config('lock_timeout', usual_timeout, true);
 END",
+        functions = join(functions.iter().map(|it| format!("'{it}'")), ", "),
         patience = LOCKS_PATIENCE.as_secs(),
         base = names.base,
         is_current = has_current_key(names),

@@ -37,6 +37,10 @@ impl Syntax for Postgres {
         }
     }
 
+    fn drop_table(&self, table: &str) -> String {
+        format!("DROP TABLE IF EXISTS {table} CASCADE")
+    }
+
     fn micros(&self, time: &str) -> String {
         format!("(date_part('epoch', {time}) * 1000000)::bigint")
     }

@@ -1,6 +1,6 @@
 //! Compares stamps, and resets the tables of their events, or warns.
 //!
-//! With `reset_after`, the stamps are also stored in the cluster, after their resets. So an event is noticed although no relay
+//! Unless `reset_after` is empty, the stamps are also stored in the cluster, after their resets. So an event is noticed although no relay
 //! was running. Rejected: storing them in the database, where a relay may only read and delete.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,12 +41,11 @@ impl Relay {
         let key = self.key_of(file, &stamp);
         let mut last = self.events.borrow().stamps.get(&key).cloned();
         if last.is_none() && !file.reset_after.is_empty() {
-            let stored = self.unless_refused(self.cluster.get(&key).await)?;
-            last = stored.map(|it| String::from_utf8_lossy(&it).into_owned());
+            last = self.stored(file, &key, stamp.cause).await?;
         }
         let mut events = self.events.borrow_mut();
         if last.as_ref() != Some(&stamp.text) {
-            if stamp.shows_event(last.as_deref(), file) {
+            if stamp.shows_event(last.as_deref()) {
                 for rule in stamp.rule.map_or(&file.rules[..], std::slice::from_ref) {
                     events.pending.entry(rule.name.clone()).or_default().insert(stamp.cause);
                 }
@@ -57,11 +56,24 @@ impl Relay {
         Ok(())
     }
 
+    /// The stamp of a recovery may be among its lost writes, so a missing one counts as empty. But a relay that cannot store
+    /// stamps would then reset at each start.
+    async fn stored(&self, file: &File, key: &str, cause: Cause) -> Result<Option<String>> {
+        let read = async {
+            let stored = self.cluster.get(key).await?;
+            if stored.is_none() && cause == Cause::Recovery && cause.resets(file) {
+                return self.cluster.set(key, "").await.map(|()| Some(String::new()));
+            }
+            Ok(stored.map(|it| String::from_utf8_lossy(&it).into_owned()))
+        };
+        self.unless_refused(read.await)
+    }
+
     /// A relay works without stored stamps.
     fn unless_refused<T: Default>(&self, result: Result<T, Error>) -> Result<T> {
         if let Err(Error::Refused { code, .. }) = &result {
             self.health.warn(&format!(
-                "the cluster refuses the keys scatterhoard:outbox:* ({code}), so reset_after misses events while no relay \
+                "the cluster refuses the keys scatterhoard:outbox:* ({code}), so events are missed while no relay \
                  runs; the user needs +get +set"
             ));
             return Ok(T::default());
