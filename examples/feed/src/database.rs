@@ -74,7 +74,7 @@ async fn enable_wal(pool: &AnyPool) -> Result<(), sqlx::Error> {
 /// The table `posts` behind a cache. Posts are written at once; their likes change only through `writes`. While the
 /// cluster is down, a post lacks its pending likes.
 pub(crate) fn posts(sink: &SqlSink, writes: &Writes) -> SqlSource<Id> {
-    let posts = SqlSource::new(sink.clone(), |&id| Row::new("posts", [("id", id)])).whole_rows();
+    let posts = SqlSource::new(sink.clone(), |&id| Row::new("posts", [("id", id)]));
     posts.read_only(["likes"]).with_pending(writes).load_directly_in_outage()
 }
 
