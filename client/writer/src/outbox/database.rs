@@ -38,9 +38,14 @@ impl Database {
             PlainKind::Sqlite => &Sqlite,
         };
         let names = Names::new(dialect, "", name);
-        let mut database = Self { sql, names, schema_flag: args.schema.clone() };
-        database.names = Names::new(dialect, &dialect.schema(&database).await?, name);
-        Ok(database)
+        Self { sql, names, schema_flag: args.schema.clone() }.located(name).await
+    }
+
+    /// The same connections, for the schema in which the outbox is now.
+    pub(super) async fn located(&self, name: &str) -> Result<Self> {
+        let dialect = self.names.dialect;
+        let names = Names::new(dialect, &dialect.schema(self).await?, name);
+        Ok(Self { sql: self.sql.clone(), names, schema_flag: self.schema_flag.clone() })
     }
 
     pub(super) async fn connect(args: &DatabaseArgs, name: &str) -> Result<Self> {

@@ -49,7 +49,8 @@ const COUNT_PAUSE_FACTOR: u32 = 10;
 const COUNT_PAUSE_MAX: Duration = Duration::from_secs(15);
 
 pub(crate) struct Relay {
-    database: Database,
+    /// Replaced after the outbox was installed in another schema.
+    database: RefCell<Rc<Database>>,
     cluster: Cluster,
     /// Replaced after an edited file was installed.
     file: RefCell<Rc<File>>,
@@ -89,7 +90,7 @@ impl Relay {
         let lag = database.lag().await.context("cannot read the outbox")?;
         let health = Health::new(&file.name, lag);
         Ok(Self {
-            database: database.requiring_primary(),
+            database: RefCell::new(Rc::new(database.requiring_primary())),
             cluster,
             file: RefCell::new(Rc::new(file)),
             events: RefCell::default(),
@@ -101,6 +102,10 @@ impl Relay {
 
     pub(crate) fn health(&self) -> &Health {
         &self.health
+    }
+
+    fn database(&self) -> Rc<Database> {
+        Rc::clone(&self.database.borrow())
     }
 
     fn file(&self) -> Rc<File> {
@@ -159,7 +164,7 @@ impl Relay {
         let now = Instant::now();
         let waiting = of_ids(&schedule.repeats.waiting(now));
         let skipped = format!("{} OR {waiting}", of_templates(newer.chain(paused).copied()));
-        let entries = self.database.entries_except(&skipped, after).await?;
+        let entries = self.database().entries_except(&skipped, after).await?;
         self.floor.record_seen(entries.last().map_or(0, |it| it.identity.id));
         if has_tags {
             let last_id = entries.get(BATCH_ENTRIES_MAX - 1).map_or(i64::MAX, |it| it.identity.id);
@@ -169,7 +174,7 @@ impl Relay {
         if has_passed(schedule.templates_due)
             || entries.iter().any(|it| !own.contains_key(&it.template))
         {
-            schedule.recorded = self.database.recorded().await?;
+            schedule.recorded = self.database().recorded().await?;
             schedule.templates_due = Some(Instant::now() + TEMPLATES_INTERVAL);
             self.reload(&schedule.recorded);
         }
@@ -239,7 +244,7 @@ impl Relay {
         }
         let deleted = [&done[..], &batch.discarded].concat();
         if !deleted.is_empty() {
-            self.delete(&Seen::of(self.database.names.dialect, &deleted)).await?;
+            self.delete(&Seen::of(self.database().names.dialect, &deleted)).await?;
             self.health.record_relayed(done.len());
             self.health.record_discarded(batch.discarded.len());
         }
@@ -295,10 +300,10 @@ impl Relay {
     /// Returns true if the backlog was too large, and a reset has replaced the entries of one table.
     async fn replace_backlog(&self, file: &File, schedule: &mut Schedule) -> Result<bool> {
         let waiting = of_ids(&schedule.repeats.waiting(Instant::now()));
-        let Some(rule) = self.database.overflowing_rule(file, &waiting).await? else {
+        let Some(rule) = self.database().overflowing_rule(file, &waiting).await? else {
             return Ok(false);
         };
-        let pages = self.database.backlog(rule).await?;
+        let pages = self.database().backlog(rule).await?;
         let started = Instant::now();
         invalidation::reset(&self.cluster, file, [rule].into_iter()).await?;
         let work = started.elapsed().saturating_sub(file.repeat_after.unwrap_or_default());
@@ -312,8 +317,11 @@ impl Relay {
 
     async fn delete(&self, Seen(condition): &Seen) -> Result<()> {
         let started = Instant::now();
-        let dialect = self.database.names.dialect;
-        dialect.delete(&self.database, condition).await.context("cannot delete from the outbox")?;
+        let dialect = self.database().names.dialect;
+        dialect
+            .delete(&self.database(), condition)
+            .await
+            .context("cannot delete from the outbox")?;
         if let Some(pause) = dialect.pause_after(started.elapsed()) {
             sleep(pause.min(POLL_INTERVAL)).await;
         }

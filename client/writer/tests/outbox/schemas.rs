@@ -31,6 +31,22 @@ fn a_new_outbox_has_its_own_schema_which_only_readers_of_all_tables_can_dump() {
 }
 
 #[test]
+fn a_running_relay_follows_an_outbox_that_is_installed_again_in_its_own_schema() {
+    let mut site = Site::postgres();
+    site.sql(&format!(
+        "{POSTS} CREATE ROLE owner LOGIN; GRANT CREATE ON SCHEMA public TO owner; ALTER TABLE posts OWNER TO owner"
+    ));
+    site.log_in("owner");
+    site.install(BY_ID);
+    site.log_in("app");
+    let _relay = site.relay();
+    site.succeeds("uninstall");
+    site.succeeds("install");
+    assert_eq!(site.count(IN_PUBLIC), 0);
+    site.check("UPDATE posts SET likes = 1", &["post:1"], &[]);
+}
+
+#[test]
 fn a_schema_in_the_url_selects_the_tables_and_keeps_an_existing_outbox() {
     let mut site = Site::postgres();
     site.sql(&format!("{POSTS} CREATE SCHEMA acme; SET LOCAL search_path = acme; {POSTS}"));

@@ -42,12 +42,27 @@ pub(super) struct Probes {
 impl Relay {
     pub(super) async fn watch_lag(&self) -> Infallible {
         loop {
-            let measured = self.floor.advance(&self.database).await;
+            let measured = self.floor.advance(&self.database()).await;
             match self.health.record(Problem::Database, measured) {
                 Some(lag) => self.health.record_lag(lag),
-                None => self.floor.clear(),
+                None => {
+                    self.follow_outbox().await;
+                    self.floor.clear();
+                }
             }
             sleep(LAG_INTERVAL).await;
+        }
+    }
+
+    /// A new installation may be in another schema. The check of the lag has reported any error.
+    async fn follow_outbox(&self) {
+        let old = self.database();
+        if let Ok(new) = old.located(&self.file().name).await
+            && new.names.schema != old.names.schema
+            && new.is_installed().await.is_ok_and(|it| it)
+        {
+            info!(outbox = new.names.entries, "the outbox is in another schema now");
+            self.database.replace(Rc::new(new));
         }
     }
 
@@ -74,7 +89,7 @@ impl Relay {
     /// Also takes the stamps of the database.
     pub(super) async fn check_triggers(&self) -> Result<()> {
         let file = self.file();
-        let found = self.database.inspect(&file).await?;
+        let found = self.database().inspect(&file).await?;
         if !Rc::ptr_eq(&file, &self.file()) {
             return Ok(());
         }
@@ -85,14 +100,14 @@ impl Relay {
             self.observe(&file, stamp).await?;
         }
         if has_passed(self.probes.timeline_due.get()) {
-            match self.database.names.dialect.timeline(&self.database).await {
+            match self.database().names.dialect.timeline(&self.database()).await {
                 Ok(text) if text.is_empty() => {}
                 Ok(text) => {
                     self.observe(&file, Stamp { cause: Cause::Failover, rule: None, text }).await?
                 }
                 Err(error) => {
                     // Only a server that answers other queries has refused this one.
-                    self.database.is_installed().await?;
+                    self.database().is_installed().await?;
                     self.record_refusal(
                         Cause::Failover,
                         &self.probes.timeline_due,

@@ -33,7 +33,7 @@ impl Relay {
     /// An edited rule has other keys, and its installation has reset it.
     fn key_of(&self, file: &File, stamp: &Stamp<'_>) -> String {
         let ids = stamp.rule.into_iter().flat_map(Rule::all_templates).map(|it| it.id.0);
-        let hash = xxh3_64((join(ids, " ") + &self.database.names.schema).as_bytes());
+        let hash = xxh3_64((join(ids, " ") + &self.database().names.schema).as_bytes());
         format!("scatterhoard:outbox:{}:{}:{hash:016x}", file.name, stamp.cause.name())
     }
 
