@@ -282,7 +282,7 @@ fn with_remedy(failure: Failure) -> SinkError {
     match failure {
         Failure::Missing(error) => SinkError::Unavailable(format!(
             "{error}; grant SELECT, INSERT and UPDATE on this table, or restore it if it was dropped; \
-             a restart creates an empty one"
+             a restart creates an empty one, if the role may create tables"
         )),
         other => other.into(),
     }

@@ -75,10 +75,13 @@ pub(super) async fn install(pool: &PgPool) -> Result<bool, sqlx::Error> {
     }
     let after = Place::find(&mut transaction).await?;
     transaction.commit().await?;
-    if before.is_own && !before.has_tables && after.has_tables {
-        warn!(
-            "scatterhoard_batches or scatterhoard_replays was dropped, and is created again; its rows are lost"
-        );
+    if before.is_own && !before.has_tables {
+        let outcome = if after.has_tables {
+            "is created again; its rows are lost".to_owned()
+        } else {
+            format!("cannot be created again without the right CREATE on {SCHEMA} and public")
+        };
+        warn!("scatterhoard_batches or scatterhoard_replays was dropped, and {outcome}");
     }
     Ok(after.is_own)
 }
