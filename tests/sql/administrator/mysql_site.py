@@ -7,10 +7,11 @@ are the accounts of the programs. The owner installs the outbox.
 import contextlib
 import itertools
 import re
+import time
 
 import pymysql
 from model import DATABASES, REAL, Cause, Error, Event, Steps, Table, other
-from mysql_server import CLIENT, DUMP, Connection, MySql
+from mysql_server import CLIENT, DUMP, MYSQL, Connection, MySql
 from servers import until
 
 DEADLOCK = 1213
@@ -46,7 +47,9 @@ class MySqlSite:
             Table("order", "orders"),
         ]
         server.execute("SET GLOBAL log_bin_trust_function_creators = 1")
-        server.execute("CREATE USER web, relay, worker")
+        server.execute("CREATE USER web, relay, worker, backup")
+        # Like SUPER, it lets them write to a read-only server.
+        server.execute(f"GRANT {'CONNECTION_ADMIN' if MYSQL else 'READ_ONLY ADMIN'} ON *.* TO relay, worker")
         for database in DATABASES:
             server.execute(f"CREATE DATABASE {database} CHARSET utf8mb4")
             server.execute(f"GRANT SELECT, INSERT, UPDATE, DELETE ON {database}.* TO web")
@@ -94,6 +97,37 @@ class MySqlSite:
         tables = ("batches", "replays", "migrations")
         grants = (f"GRANT CREATE, SELECT, INSERT, UPDATE ON scatterhoard_{it} TO worker" for it in tables)
         self.run(*grants, databases=(REAL,))
+
+    def allow_new_receipts(self) -> None:
+        """The right belongs to the name of a table, and outlasts it."""
+        self.grant_to_worker()
+
+    def sessions_count(self, role: str) -> int:
+        return len(self._server.execute(f"SELECT ID FROM information_schema.PROCESSLIST WHERE USER = '{role}'"))
+
+    def grant_to_backup(self) -> None:
+        """The last one is from the manual."""
+        self._server.execute(f"GRANT SELECT, SHOW VIEW, TRIGGER ON {REAL}.* TO backup")
+        self._server.execute(f"GRANT {'SHOW_ROUTINE ON *.*' if MYSQL else 'SELECT ON mysql.proc'} TO backup")
+
+    def check_backup(self) -> None:
+        flags = "--single-transaction", "--hex-blob", "--no-tablespaces", "--routines"
+        assert "scatterhoard_append_cache`(new_template" in self._server.run(DUMP, "--user=backup", *flags, REAL)
+
+    # Servers
+
+    def act_switch_over_briefly(self, _: Table) -> Steps:
+        """A write to the former primary would be lost."""
+        checksums = f"CHECKSUM TABLE {REAL}.{self.tables[0].name}, {REAL}.scatterhoard_outbox_cache"
+        self._server.execute("SET GLOBAL read_only = 1")
+        # A commit that had begun can still end.
+        yield None
+        before = self._server.execute(checksums)
+        yield None
+        time.sleep(1)
+        assert self._server.execute(checksums) == before, "a program has written to the read-only server"
+        self._server.execute("SET GLOBAL read_only = 0")
+        yield None
 
     # Accounts
 

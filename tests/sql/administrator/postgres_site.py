@@ -7,6 +7,7 @@ The administrator knows only the application: acts keep its tables usable, and h
 import contextlib
 import itertools
 import re
+import time
 from collections.abc import Callable
 
 import psycopg
@@ -20,6 +21,8 @@ TABLES = "SELECT oid::regclass::text FROM pg_class WHERE oid >= 16384 AND relkin
 APPLICATION_TABLES = f"{TABLES} AND relname !~ '^scatterhoard' AND relnamespace::regnamespace::text !~ '^scatterhoard'"
 OUTBOX_TABLES = f"{TABLES} AND relname ~ '^scatterhoard_(outbox|templates)_cache$'"
 WORKER_TABLES = f"{TABLES} AND relname ~ '^scatterhoard_(batches|replays|migrations)$'"
+WORKER_VIEWS = "SELECT oid::regclass::text FROM pg_class WHERE relkind = 'v' AND relname ~ '^scatterhoard'"
+WORKER_SCHEMA = "SELECT nspname FROM pg_namespace WHERE nspname = 'scatterhoard_writes'"
 FUNCTIONS = "SELECT oid::regprocedure::text FROM pg_proc WHERE oid >= 16384"
 ATTACH = "ATTACH PARTITION high FOR VALUES FROM (10) TO (MAXVALUE)"
 
@@ -37,7 +40,9 @@ class PostgresSite:
         """Those of the outbox."""
         self.has_public_skips = True
         """All roles may use the sequence `skips` of the cached queries."""
-        for role in ("anna", "bert", "web", "relay", "worker"):
+        self._has_public_reads = True
+        """All roles may read the schemas of the outbox and the receipts. Nothing restores that."""
+        for role in ("anna", "bert", "web", "relay", "worker", "backup BYPASSRLS"):
             server.execute(f"CREATE USER {role}")
         server.execute('ALTER ROLE ALL SET search_path = public, main, "Shop"')
         server.execute(f"ALTER ROLE web SET statement_timeout = '{PATIENCE // 2}s'")
@@ -84,10 +89,43 @@ class PostgresSite:
         self.run("GRANT SELECT, DELETE ON @ TO relay", f"{OUTBOX_TABLES} AND relname ~ 'outbox'", (REAL,))
 
     def grant_to_worker(self) -> None:
-        self.run("GRANT SELECT, INSERT, UPDATE ON @ TO worker", WORKER_TABLES, (REAL,))
+        self.run("GRANT USAGE ON SCHEMA @ TO worker", WORKER_SCHEMA, (REAL,))
+        self.run("GRANT SELECT, INSERT, UPDATE ON @ TO worker", f"{WORKER_TABLES} UNION {WORKER_VIEWS}", (REAL,))
+
+    def allow_new_receipts(self) -> None:
+        self.run("GRANT CREATE ON SCHEMA @ TO worker", WORKER_SCHEMA, (REAL,))
+
+    def sessions_count(self, role: str) -> int:
+        return len(self._server.execute(f"SELECT pid FROM pg_stat_activity WHERE usename = '{role}'"))
+
+    def grant_to_backup(self) -> None:
+        """As the operator of a database does, it names only the schemas of the application."""
+        schemas = f'{self.schema}, "Shop"'
+        self.run(f"GRANT USAGE ON SCHEMA {schemas} TO backup")
+        for kind in ("TABLES", "SEQUENCES"):
+            self.run(f"GRANT SELECT ON ALL {kind} IN SCHEMA {schemas} TO backup")
+
+    def check_backup(self) -> None:
+        # Cached queries have an act of their own, and renamed objects belong to the administrator.
+        if self._has_public_reads:
+            self.dump(REAL, "backup", "--exclude-schema=scatterhoard_queries*", "--exclude-table=*.scatterhoard_unused*")
 
     def disable_row_security_of_worker(self) -> None:
         self.run("ALTER TABLE @ DISABLE ROW LEVEL SECURITY", WORKER_TABLES, (REAL,))
+
+    # Servers
+
+    def act_switch_over_briefly(self, _: Table) -> Steps:
+        """New sessions are read-only. Those from that time stay so, as if they had reached the former primary."""
+        for database in DATABASES:
+            self._server.execute(f"ALTER DATABASE {database} SET default_transaction_read_only = on")
+        self._server.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename ~ 'relay|worker'")
+        yield None
+        time.sleep(1)
+        for database in DATABASES:
+            self._server.execute(f"ALTER DATABASE {database} RESET default_transaction_read_only")
+        self._server.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'web'")
+        yield None
 
     # Owners
 
@@ -112,6 +150,11 @@ class PostgresSite:
 
     # Grants
 
+    def act_allow_own_schemas(self, _: Table) -> Steps:
+        """The next new outbox or receipts leave `public`."""
+        self._server.execute(f"GRANT CREATE ON DATABASE {REAL} TO anna, bert, worker")
+        yield None
+
     def act_revoke_from_programs(self, _: Table) -> Steps:
         yield from self._revoke("ALL TABLES IN SCHEMA", "web, relay, worker")
 
@@ -119,12 +162,13 @@ class PostgresSite:
         yield from self._revoke("ALL TABLES IN SCHEMA", "anna, bert")
 
     def act_revoke_from_public(self, _: Table) -> Steps:
-        self.has_public_grants = self.has_public_skips = False
+        self.has_public_grants = self.has_public_skips = self._has_public_reads = False
         for kind in ("TABLES", "SEQUENCES", "FUNCTIONS"):
             self.run(f"REVOKE ALL ON ALL {kind} IN SCHEMA @ FROM PUBLIC", self._schemas())
         yield None
 
     def act_revoke_schema(self, _: Table) -> Steps:
+        self._has_public_reads = False
         yield from self._revoke("SCHEMA", "PUBLIC, anna, bert, relay")
 
     # Row security
@@ -132,6 +176,15 @@ class PostgresSite:
     def act_enable_row_security(self, _: Table) -> Steps:
         self.run("DROP POLICY IF EXISTS open ON @; CREATE POLICY open ON @ USING (true)", APPLICATION_TABLES)
         self.run("ALTER TABLE @ ENABLE ROW LEVEL SECURITY", TABLES)
+        yield None
+
+    def act_hide_rows_from_worker_briefly(self, table: Table) -> Steps:
+        name = self.tables[0].name
+        yield from self.act_enable_row_security(table)
+        self.run(f"CREATE POLICY hidden ON {name} AS RESTRICTIVE TO worker USING (false)")
+        yield None
+        time.sleep(1)
+        self.run(f"DROP POLICY hidden ON {name}")
         yield None
 
     def act_force_row_security(self, table: Table) -> Steps:
@@ -171,7 +224,7 @@ class PostgresSite:
 
     def act_rename_outbox(self, _: Table) -> Steps:
         name = f"scatterhoard_unused{next(self._numbers)}"
-        self.run(f"ALTER TABLE IF EXISTS scatterhoard_outbox_cache RENAME TO {name}")
+        self.run(f"ALTER TABLE @ RENAME TO {name}", f"{OUTBOX_TABLES} AND relname ~ 'outbox'")
         yield None
 
     # Columns, and changes that fire no trigger
@@ -232,7 +285,7 @@ class PostgresSite:
         yield Cause.DEADLOCK
 
     def act_drop_templates(self, _: Table) -> Steps:
-        self.run("DROP TABLE IF EXISTS scatterhoard_templates_cache")
+        self.run("DROP TABLE @", f"{OUTBOX_TABLES} AND relname ~ 'templates'")
         yield None
 
     def act_drop_functions(self, _: Table) -> Steps:
@@ -240,7 +293,11 @@ class PostgresSite:
         yield Cause.DEADLOCK
 
     def act_drop_receipts(self, _: Table) -> Steps:
-        self.run("DROP TABLE @", WORKER_TABLES)
+        self.run("DROP TABLE @ CASCADE", WORKER_TABLES)
+        yield None
+
+    def act_drop_views_of_receipts(self, _: Table) -> Steps:
+        self.run("DROP VIEW @", WORKER_VIEWS)
         yield None
 
     # Dumps
@@ -249,7 +306,7 @@ class PostgresSite:
         yield from self._restore(self._dump, self.superuser)
 
     def act_restore_without_owners_and_grants(self, _: Table) -> Steps:
-        self.has_public_grants = self.has_public_skips = False
+        self.has_public_grants = self.has_public_skips = self._has_public_reads = False
         yield from self._restore(lambda it: self._dump(it, "--no-owner", "--no-acl"), self._next_owner())
 
     def act_restore_older_dump(self, _: Table) -> Steps:

@@ -16,6 +16,7 @@ from servers import PATIENCE, PORT, Node, until
 from writer_process import Writer
 
 AnySite = MySqlSite | PostgresSite
+WORKER_CONNECTIONS_MAX = 2
 
 
 class Program(Writer):
@@ -45,7 +46,7 @@ class Outbox:
         self._file = folder / "outbox.toml"
         self._log = folder / "commands.log"
         self._is_upgraded = not site.has_old_outbox
-        self._has_reset_after = False
+        self._has_reset_after = True
         self._waits_for_relay = itertools.cycle([False, True, False])
         self._write_file()
         arguments = ["outbox", "run", str(self._file), "--database", site.url("relay"), "--nodes", node.url()]
@@ -66,6 +67,14 @@ class Outbox:
         self._site.grant_to_relay()
         self._reset()
 
+    def act_dump_as_another_role(self, _: Table) -> Steps:
+        """Each deployment ends with an installation."""
+        self._site.grant_to_backup()
+        yield from self._install()
+        if not self._command(self._site.superuser, "status").returncode:
+            self._site.check_backup()
+        yield None
+
     def act_kill_relay(self, _: Table) -> Steps:
         """It stays away for the other acts of the round."""
         self.program.kill()
@@ -81,7 +90,7 @@ class Outbox:
 
     def follow_manual(self) -> None:
         events = self._site.events
-        had_reset_after = "reset_after" in self._file.read_text()
+        had_reset_after = "reset_after = []" not in self._file.read_text()
         if Event.RENAMED in events or had_reset_after != self._has_reset_after:
             self.program.kill()
             self._write_file()
@@ -124,7 +133,7 @@ class Outbox:
             time.sleep(0.5)
 
     def _write_file(self) -> None:
-        option = 'reset_after = ["columns", "failover", "recovery"]\n' * self._has_reset_after
+        option = "" if self._has_reset_after else "reset_after = []\n"
         draft = self._file.with_suffix(".new")
         draft.write_text(option + self._site.outbox_file())
         draft.replace(self._file)
@@ -163,7 +172,9 @@ class Worker:
         self._site = site
         self._application = application
         self._node = node
-        arguments = ["--database", site.url("worker"), "--nodes", node.url(), "--table", site.tables[0].name]
+        self._has_dead_letters = False
+        url = f"{site.url('worker')}&connection_limit={WORKER_CONNECTIONS_MAX}"
+        arguments = ["--database", url, "--nodes", node.url(), "--table", site.tables[0].name]
         self.program = Program([*arguments, "--period=200"], PORT + 4, folder / "worker.log")
 
     def excuses(self, error: Error) -> bool:
@@ -174,20 +185,24 @@ class Worker:
 
     def problem(self) -> str:
         if self.program.is_ready():
-            return ""
+            return self._queues("dead-letters", "default") if self._has_dead_letters else ""
         # The log does not repeat a recent error.
-        command = [self._node.command[0], "queues", "--http", str(self._node.http_port)]
-        return f"the worker is not ready:\n{subprocess.check_output(command, text=True)}{self.program.new_lines()}"
+        return f"the worker is not ready:\n{self._queues()}{self.program.new_lines()}"
 
     def repair(self, problem: str) -> Steps:
         """A worker names no commands, so these are the remedies for its errors."""
-        if re.search("denied .*for table .*scatterhoard_[bmr]|grant SELECT", problem):
+        if "BYPASSRLS" in problem and self._has_dead_letters:
+            # After a restore, their rows may be gone.
+            self._queues("drop" if Event.REWOUND in self._site.events else "retry", "default")
+            self._has_dead_letters = False
+        if re.search("denied .*for (table|view|schema) .*scatterhoard_[bmrw]|grant SELECT", problem):
             self._site.grant_to_worker()
             yield None
         if re.search("row.level security", problem):
             self._site.disable_row_security_of_worker()
             yield None
         if re.search("scatterhoard_batches.* does(n't| not) exist", problem):
+            self._site.allow_new_receipts()
             self.program.process.terminate()
             self.program.process.wait(PATIENCE)
             self.program.kill()
@@ -196,10 +211,17 @@ class Worker:
     def wrong_result(self) -> str:
         try:
             self._application.writes.wait_until_written(0.5)
-        except scatterhoard.NotWritten as error:
+        except (scatterhoard.NotWritten, scatterhoard.DeadLetters) as error:
+            self._has_dead_letters = isinstance(error, scatterhoard.DeadLetters)
             return str(error)
+        if (count := self._site.sessions_count("worker")) > WORKER_CONNECTIONS_MAX:
+            return f"the worker has {count} connections"
         rows = self._application.rows(self._site.tables[0])
         for id in self._application.liked:
             count = rows[id]["likes"] if id in rows else 0
             assert count == 1 or (count == 0 and Event.REWOUND in self._site.events), f"like {id} counts {count} times"
         return ""
+
+    def _queues(self, *arguments: str) -> str:
+        command = [self._node.command[0], "queues", *arguments, "--http", str(self._node.http_port)]
+        return subprocess.check_output(command, text=True)
