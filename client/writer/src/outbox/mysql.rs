@@ -153,11 +153,14 @@ impl Dialect for MySql {
     }
 
     async fn notes(&self, database: &Database) -> Result<Vec<String>> {
-        Ok(vec![format!(
+        let account = format!(
             "the triggers run as the account that creates them, here {}; if it is dropped, or loses the right TRIGGER, \
              every write to their tables fails, so retire it with ACCOUNT LOCK",
             current_user(database).await?
-        )])
+        );
+        let dumps = "to dump with --routines, another account needs SHOW_ROUTINE, or in MariaDB SELECT ON mysql.proc; \
+             for a copy that another account loads, dump with --skip-triggers and without --routines, and install there";
+        Ok(vec![account, dumps.to_owned()])
     }
 
     /// MariaDB skips the comment.

@@ -46,7 +46,8 @@ fn each_kind_of_statement_invalidates_the_names_of_its_rows() {
         "[tables.posts]\nkeys = ['post:${id}', 'slug:${slug}']\ntags = ['#feed']\nreset.prefixes = ['post:', 'slug:']
         [tables.users]\ntags = ['#user:${id}']\nreset.prefixes = ['user:']",
     );
-    for text in ["example slug:a\n", "the column slug ignores case", "ACCOUNT LOCK"] {
+    for text in ["example slug:a\n", "the column slug ignores case", "ACCOUNT LOCK", "SHOW_ROUTINE"]
+    {
         assert!(output.contains(text), "{output}");
     }
     let _relay = site.relay();
