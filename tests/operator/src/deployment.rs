@@ -141,16 +141,28 @@ impl Deployment {
         self.running().into_iter().any(|(other, at)| other != node && leads_to(list, at))
     }
 
-    /// The reason for which it may wait for an operator when all its nodes run.
-    pub(crate) fn deliberate_wait(&self) -> Option<&'static str> {
-        let machines = || self.machines.values();
-        let is_silent = |peer: &Peer| match peer {
-            Peer::Advertised(at) | Peer::Second(at) => machines().all(|it| it.address != *at),
+    /// Returns true if the list of a node changes to nodes that do not exist, as that of the first of several copies does.
+    pub(crate) fn looks_like_copy(&self, node: usize, next: &[Peer]) -> bool {
+        let last = &self.machines[&node].join;
+        let is_changed = !last.is_empty() && !next.is_empty() && last != next;
+        is_changed && next.iter().all(|it| self.is_silent(it))
+    }
+
+    fn is_silent(&self, peer: &Peer) -> bool {
+        match peer {
+            Peer::Advertised(at) | Peer::Second(at) => {
+                self.machines.values().all(|it| it.address != *at)
+            }
             Peer::Name(name) => {
                 name != self.name && self.machines.keys().all(|&it| self.pod_name(it) != *name)
             }
-        };
-        if machines().flat_map(|it| &it.join).any(is_silent) {
+        }
+    }
+
+    /// The reason for which it may wait for an operator when all its nodes run.
+    pub(crate) fn deliberate_wait(&self) -> Option<&'static str> {
+        let machines = || self.machines.values();
+        if machines().flat_map(|it| &it.join).any(|it| self.is_silent(it)) {
             let have_all_moved = self.machines.keys().all(|&it| self.promises.has_moved(it));
             if machines().filter(|it| !it.is_new).count() == 1 {
                 return Some("a single node has a silent address in --join");

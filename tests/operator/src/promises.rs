@@ -48,7 +48,7 @@ struct Episode {
     harms: BTreeMap<usize, Harm>,
     /// The node of each move.
     moves: Vec<usize>,
-    /// A moved folder has a `--join` through which it cannot return.
+    /// A folder has a new address or a new `--join`, and a list through which it cannot return.
     has_stray_folder: bool,
     /// The nodes that the other ones have given up.
     given_up: BTreeSet<usize>,
@@ -110,6 +110,10 @@ impl Promises {
         let episode = self.episode(now);
         episode.moves.push(node);
         episode.has_stray_folder |= !can_return;
+    }
+
+    pub(crate) fn record_stray_folder(&mut self, now: Duration) {
+        self.episode(now).has_stray_folder = true;
     }
 
     /// Withdraws the promises that this fault ends.
@@ -198,7 +202,7 @@ impl Promises {
         let lists_all =
             matches!(join, JoinList::Complete | JoinList::SecondNetwork | JoinList::Dns);
         if episode.has_stray_folder {
-            Some("a moved folder reaches no member")
+            Some("a folder with a new address or list reaches no member")
         } else if !episode.is_severe {
             None
         } else if episode.is_void || !episode.given_up.is_empty() {

@@ -89,8 +89,12 @@ impl Run<'_> {
     /// Starts those of these nodes that are down, at their present addresses.
     pub(super) fn launch(&mut self, side: usize, nodes: &[usize]) {
         for node in self.down(side, nodes) {
-            let join = self.sides[side].join_list(node);
-            self.sides[side].machine(node).join = join;
+            let cluster = &mut self.sides[side];
+            let join = cluster.join_list(node);
+            if cluster.looks_like_copy(node, &join) {
+                cluster.promises.record_stray_folder(self.site.now());
+            }
+            cluster.machine(node).join = join;
             self.start_process(side, node);
         }
     }
