@@ -23,12 +23,20 @@ const SERVED_COUNT_MIN: u64 = 3;
 
 #[test]
 fn a_pipeline_of_a_million_mixed_commands_needs_little_memory_and_stops_nobody() {
-    const GROUPS_COUNT: usize = 200_000;
+    check_mixed_pipeline(&Cluster::with_flags(3, &["--divide-plain-multi", "yes"]), 200_000);
+}
+
+/// Shorter, because almost each of its commands waits for a round of its own.
+#[test]
+fn a_long_pipeline_in_the_default_order_needs_little_memory_and_stops_nobody() {
+    check_mixed_pipeline(&Cluster::new(3), 10_000);
+}
+
+fn check_mixed_pipeline(cluster: &Cluster, groups_count: usize) {
     const KEYS_COUNT: usize = 1000;
     const GROWTH_KIB_MAX: u64 = 96 << 10;
-    let cluster = Cluster::new(3);
     let mut requests = Vec::new();
-    for group in 0..GROUPS_COUNT {
+    for group in 0..groups_count {
         let number = group % KEYS_COUNT;
         // The node leads a third of these keys, and forwards the others.
         let lines = format!(
@@ -36,12 +44,12 @@ fn a_pipeline_of_a_million_mixed_commands_needs_little_memory_and_stops_nobody()
         );
         requests.extend(encode(&lines));
     }
-    let replies = (0..GROUPS_COUNT).map(|group| {
+    let replies = (0..groups_count).map(|group| {
         let count = group / KEYS_COUNT + 1;
         let [value, field] = [count, group].map(|it| bulk(&it.to_string()));
         format!(":{count}\r\n{value}:{}\r\n{field}*2\r\n{value}$-1\r\n", u8::from(count == 1))
     });
-    assert_bounded(&cluster, GROWTH_KIB_MAX, || {
+    assert_bounded(cluster, GROWTH_KIB_MAX, || {
         check_pipeline(cluster.any_key_addrs()[0], 0, &requests, replies);
     });
 }
