@@ -50,7 +50,8 @@ pub(super) fn move_to_data_dir(settings: &Settings) -> anyhow::Result<()> {
     {
         return Ok(());
     }
-    let (from, to) = (path.display(), data_dir.display());
+    let from = path.display();
+    let to = data_dir.display();
     fs::create_dir_all(data_dir)
         .and_then(|()| fs::rename(&path, data_dir.canonicalize()?))
         .with_context(|| {

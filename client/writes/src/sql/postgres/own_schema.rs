@@ -89,7 +89,8 @@ pub(super) async fn install(pool: &PgPool) -> Result<bool, sqlx::Error> {
 /// The tables have no data of the application. All may read them, or `pg_dump` would fail for the role of a backup.
 fn script() -> String {
     let objects = Postgres::MIGRATIONS.map(|it| {
-        let (name, table) = (it.table, format!("{SCHEMA}.{}", it.table));
+        let name = it.table;
+        let table = format!("{SCHEMA}.{name}");
         let create = it.sql.replacen(name, &table, 1);
         format!(
             "IF to_regclass('{table}') IS NULL THEN {create}; GRANT SELECT ON {table} TO PUBLIC; END IF;
