@@ -161,6 +161,11 @@ impl Invariants {
         state.handovers.set_starved(host, false);
     }
 
+    /// Returns true if a cluster version was active that the last process of this host does not support.
+    pub(super) fn is_outdated(&self, host: usize) -> bool {
+        self.0.borrow().versions.is_outdated(host)
+    }
+
     /// Records that a new node has started in the process of a removed one. It counts as a new process of the same release.
     pub(super) fn node_rejoined(&self, host: usize) {
         *self.0.borrow_mut().process_numbers.entry(host).or_default() += 1;

@@ -97,6 +97,9 @@ const EXPIRY_TOLERANCE_NS: u64 = 1_500_000_000;
 /// Maximum time between two changes of the number of partitions.
 const RESHAPE_PAUSE_MAX: Duration = Duration::from_secs(3);
 
+/// Time for which a cluster must try to settle by itself, before the steps that the manual leaves to an operator.
+const OPERATOR_DELAY: Duration = Duration::from_secs(20);
+
 /// Maximum wait for the replicas on the nodes that join a single one.
 const GROWTH_WAIT_MAX: Duration = Duration::from_secs(10);
 
@@ -570,7 +573,11 @@ impl RandomRun {
         self.faults_ended_at = self.cluster.elapsed();
         self.reshaper.iter().for_each(|reshaper| reshaper.set_active(false));
         self.raise_memory_limit();
+        let late = self.cluster.elapsed() + OPERATOR_DELAY;
         self.cluster.wait_through_pauses("the cluster is stable", |cluster| {
+            if cluster.elapsed() > late {
+                cluster.restart_outdated();
+            }
             !restart_exited(cluster) && cluster.is_stable() && !cluster.has_leaving_node()
         });
     }
@@ -581,14 +588,14 @@ impl RandomRun {
         let may_need_operator = self.cluster.nodes_count() == 2
             && self.plan.persistence().is_none()
             && self.plan.config.cluster_version_max.number() < 4;
-        let late = self
-            .plan
-            .persistence()
-            .is_none()
-            .then(|| self.cluster.elapsed() + Duration::from_secs(20));
+        let has_folders = self.plan.persistence().is_some();
+        let late = self.cluster.elapsed() + OPERATOR_DELAY;
         self.cluster.wait_through_pauses("the cluster has recovered", |cluster| {
-            if late.is_some_and(|it| cluster.elapsed() > it) {
-                few_copies::give_up_lost_decisions(cluster);
+            if cluster.elapsed() > late {
+                cluster.restart_outdated();
+                if !has_folders {
+                    few_copies::give_up_lost_decisions(cluster);
+                }
             }
             if may_need_operator {
                 few_copies::confirm_unwitnessed_end(cluster);

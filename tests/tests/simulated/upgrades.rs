@@ -182,6 +182,29 @@ fn an_old_node_that_was_removed_serves_nothing_when_it_returns() {
 }
 
 #[test]
+fn an_old_node_that_has_missed_a_recovery_and_the_upgrade_is_no_fork() {
+    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::new(6)).build(8);
+    cluster.set("k", "v").acked();
+    (1..=2).for_each(|node| replace(&mut cluster, node, ClusterVersion::LATEST, None));
+    cluster.install(3, ClusterVersion::LATEST, None);
+    assert_eq!(cluster.send_once(1, "CONFIG SET lost-majority continue"), "OK");
+    cluster.isolate(3);
+    cluster.kill(2);
+    cluster.restart(2);
+    cluster.wait_until("it is removed", |cluster| cluster.members_known_to(1) == 2);
+    cluster.wait_until("the cluster is upgraded", |cluster| upgrade(cluster, 1));
+    cluster.heal();
+    cluster.wait(20 * SECOND);
+    for node in 1..=3 {
+        let status = cluster.http(node, "GET", "/api/status");
+        assert!(!status.contains("another history"), "{status}");
+    }
+    cluster.restart_outdated();
+    cluster.wait_stable();
+    assert_eq!(cluster.members_known_to(1), 3);
+}
+
+#[test]
 fn a_recovered_controller_keeps_the_version() {
     let mut cluster = Cluster::builder(3).version_max(OLD).replace_after(30 * SECOND).build(7);
     cluster.set("k", "v").acked();

@@ -313,9 +313,9 @@ fn receive(core: &ControlContext, addr: SocketAddr, other: &Ancestry) -> Meeting
 
 /// Adopts a map from the node at this address, if it is newer. Returns false if it is, or may be, of another history.
 pub(crate) fn receive_map(core: &ControlContext, map: ClusterMap, addr: SocketAddr) -> bool {
-    // A node that acts like an earlier release cannot read such a map.
+    // A node that acts like an earlier release cannot read such a map, nor the response that has it.
     if map.versions.required > core.shared.build().version_max {
-        return true;
+        return false;
     }
     let member = map.members.values().find(|it| it.endpoints.peer == addr);
     let name = &member.map_or_else(|| addr.to_string(), |it| it.name.clone());

@@ -6,7 +6,7 @@ use scatterhoard_node::ClusterVersion;
 use scatterhoard_node::settings::Config;
 
 use super::{Cluster, MONITOR_HOST, Task};
-use crate::status;
+use crate::{ProcessState, status};
 
 impl Cluster {
     /// Installs a release with this highest cluster version on a node, effective from its next start. With
@@ -45,6 +45,18 @@ impl Cluster {
         let (version, after) = (ClusterVersion::LATEST, Some(Duration::from_secs(1)));
         (self.config.cluster_version_max, self.config.auto_upgrade_after) = (version, after);
         self.nodes().into_iter().for_each(|node| self.install(node, version, after));
+    }
+
+    /// Restarts the nodes that were absent during an upgrade, as docs/operate/upgrading.md says. They cannot read the map
+    /// that has removed them.
+    pub fn restart_outdated(&mut self) {
+        for node in self.nodes() {
+            if self.invariants.is_outdated(node) && self.process_state(node) == ProcessState::Member
+            {
+                self.kill(node);
+                self.restart(node);
+            }
+        }
     }
 
     /// Sends `hoard upgrade` to a node. The result is true if the node reports success.

@@ -14,11 +14,17 @@ use super::{Invariant, ProcessId};
 pub(super) struct Versions {
     /// The highest version of each host's process.
     supported: BTreeMap<usize, ClusterVersion>,
+    /// The highest version that was active.
+    active: Option<ClusterVersion>,
 }
 
 impl Versions {
     pub(super) fn set_supported(&mut self, host: usize, version: ClusterVersion) {
         self.supported.insert(host, version);
+    }
+
+    pub(super) fn is_outdated(&self, host: usize) -> bool {
+        self.supported.get(&host).is_some_and(|&it| Some(it) < self.active)
     }
 
     fn check_supported(&self, process: ProcessId, needed: ClusterVersion) -> Result<(), String> {
@@ -44,7 +50,9 @@ impl Invariant for Versions {
             });
             return features.try_for_each(|it| self.check_supported(process, it.version()));
         }
-        map_of(event).map_or(Ok(()), |map| self.check_supported(process, map.versions.required))
+        let Some(map) = map_of(event) else { return Ok(()) };
+        self.active = self.active.max(Some(map.versions.active));
+        self.check_supported(process, map.versions.required)
     }
 }
 
