@@ -46,6 +46,28 @@ fn a_first_node_returns_to_its_cluster_long_after_it_was_replaced() {
 }
 
 #[test]
+fn another_cluster_at_the_address_of_the_leader_admits_no_joining_node() {
+    let mut cluster = Cluster::builder(2).by_hand().build(64);
+    cluster.end_invariants();
+    let leader = cluster.controller_leader();
+    let follower = 3 - leader;
+    cluster.kill(leader);
+    cluster.delete_state(leader);
+    cluster.set_join_list(leader, &[]);
+    cluster.split(&[leader], &[follower]);
+    cluster.restart(leader);
+    cluster.wait(10 * SECOND);
+    assert_eq!(cluster.cluster_ids().len(), 2);
+
+    let new = cluster.join();
+    cluster.set_join_list(new, &[follower]);
+    cluster.wait(3 * SECOND);
+    assert_eq!(cluster.members_known_to(leader), 1);
+    let reasons = cluster.unready_reasons(new);
+    assert!(reasons.contains("another cluster has the leader's address"), "{reasons}");
+}
+
+#[test]
 fn all_nodes_form_one_cluster_after_a_complete_restart() {
     for (seed, order) in [(62, [1, 2, 3]), (63, [3, 2, 1])] {
         let mut cluster = Cluster::builder(3).by_hand().build(seed);

@@ -526,12 +526,10 @@ pub(crate) async fn join(
                 }
                 return finish_join(core, &Arc::new(*map)).await.map(|()| None);
             }
-            Ok(JoinResponse::LeaderAt(leader))
-                if has_other_cluster(core, leader, cluster).await =>
-            {
-                return Ok(Some(format!("another cluster has the leader's address, {leader}")));
-            }
-            Ok(JoinResponse::LeaderAt(leader)) => addr = leader,
+            Ok(JoinResponse::LeaderAt(leader)) => match check_leader(core, leader, cluster).await {
+                Ok(()) => addr = leader,
+                Err(reason) => return Ok(Some(reason)),
+            },
             Ok(JoinResponse::NoLeader) => break,
             Ok(JoinResponse::Retry(reason)) => return Ok(Some(reason)),
             Ok(JoinResponse::Refused(reason)) => return Err(StartError::Refused(reason)),
@@ -542,10 +540,19 @@ pub(crate) async fn join(
 }
 
 /// The address of a former leader may lead to another cluster. That would admit this node, whose checks were of the first one.
-async fn has_other_cluster(core: &ControlContext, addr: SocketAddr, cluster: ClusterId) -> bool {
+async fn check_leader(
+    core: &ControlContext,
+    addr: SocketAddr,
+    cluster: ClusterId,
+) -> Result<(), String> {
     let to = Target { node: NodeId::new(0), addr };
-    let map = FetchMapRequest.call(&core.shared.peers, to, Instant::now() + REQUEST_TIMEOUT).await;
-    map.is_ok_and(|it| it.cluster != cluster)
+    match FetchMapRequest.call(&core.shared.peers, to, Instant::now() + 4 * REQUEST_TIMEOUT).await {
+        Ok(map) if map.cluster != cluster => {
+            Err(format!("another cluster has the leader's address, {addr}"))
+        }
+        Ok(_) | Err(CallError::Malformed(_)) => Ok(()),
+        Err(error) => Err(format!("join request to {addr} failed: {error}")),
+    }
 }
 
 async fn finish_join(core: &Arc<ControlContext>, map: &Arc<ClusterMap>) -> Result<(), StartError> {
