@@ -116,6 +116,16 @@ impl Problems {
         self.insert(kind, problem);
     }
 
+    /// Leaves one problem for the pauses of all members: one command begins them, and one ends them.
+    pub(super) fn merge_pauses(&mut self) {
+        let Some(first) = self.0.iter().position(|it| it.0 == Kind::Paused) else { return };
+        let others = self.0.extract_if(first + 1.., |it| it.0 == Kind::Paused);
+        let others = Vec::from_iter(others.filter_map(|(_, problem)| problem.member));
+        if !others.is_empty() {
+            self.0[first].1.text += &format!(", and also pauses {}", names(&others));
+        }
+    }
+
     /// Adds the problems of another member's data folder.
     pub(super) fn add_reported_folder(&mut self, folder: &DataFolder) {
         if let Some(load) = &folder.loading {

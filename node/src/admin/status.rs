@@ -80,6 +80,7 @@ fn all_problems(core: &AdminContext, reports: &Reports) -> Problems {
             }
         }
     }
+    all.merge_pauses();
     under_replicated.sort_unstable();
     let is_remote = |&id: &u16| routes.local(PartitionId::new(id)).is_none();
     all.add_under_replicated(under_replicated.into_iter().filter(is_remote));

@@ -83,6 +83,8 @@ fn a_pause_and_its_end_reach_all_nodes_except_from_the_cluster_port() {
     let mut cluster = Cluster::builder(3).build(8322);
     assert_eq!(cluster.send_once(1, "CLIENT PAUSE 60000 WRITE"), "OK");
     assert_eq!(pauses(&mut cluster), [true; 3]);
+    let summary = cluster.summary_of(1);
+    assert!(summary.contains(" s, and also pauses n2 and n3"), "{summary}");
     assert_eq!(cluster.send_once(2, "GET n\nCLIENT UNPAUSE"), "nil\nOK");
     assert_eq!(pauses(&mut cluster), [false; 3]);
 
