@@ -185,6 +185,8 @@ fn clients_above_the_limit_get_an_error() {
     }
     let summary = cluster.status(0)["summary"]["text"].to_string();
     assert!(summary.contains("clients, and rejects new ones"), "{summary}");
+    let error = cluster.hoard(0, "keys").stderr;
+    assert!(error.ends_with("max number of clients reached\n") && !error.contains("--"), "{error}");
     open.pop();
     wait_until(
         "one may come when another has gone",

@@ -52,5 +52,5 @@ impl RedisConnection {
 pub(crate) fn find(contact: &Contact) -> anyhow::Result<Connection> {
     let client = HttpClient::new(contact.clone())?;
     let found = any_key::find(contact, &client, &queries::get_status(&client, "/api/status")?);
-    Ok(found.context("cannot use the any-key port (see --user and --password)")?.1)
+    Ok(found.context("cannot use the any-key port")?.1)
 }

@@ -58,18 +58,23 @@ impl Connection {
             used_at: Instant::now(),
             origin: None,
         };
-        match connection.authenticate(endpoint) {
-            Ok(()) => connection.read_at_leaders().map(|()| connection),
+        connection.authenticate(endpoint)?;
+        connection.read_at_leaders().map(|()| connection)
+    }
+
+    /// Sends one of the first commands. If no reply comes, the address may be wrong.
+    fn greet(&mut self, endpoint: &Endpoint, command: &Pipeline) -> Result<Vec<Value>, Failure> {
+        self.send(command).map_err(|failure| match failure {
             // No write has been sent.
-            Err(Failure::TimedOut(reason) | Failure::Interrupted(reason)) => {
+            Failure::TimedOut(reason) | Failure::Interrupted(reason) => {
                 let hint = match endpoint.tls {
                     Some(_) => "",
                     None => "; is it a Redis port? If it requires TLS, use rediss://",
                 };
-                Err(Failure::Interrupted(format!("{reason}{hint}")))
+                Failure::Interrupted(format!("{reason}{hint}"))
             }
-            Err(fatal) => Err(fatal),
-        }
+            fatal => fatal,
+        })
     }
 
     /// The error of `AUTH` is not shown, because it may repeat the password. Credentials that the server does not need are
@@ -80,13 +85,13 @@ impl Connection {
         let mut is_rejected = false;
         if let Some(Credentials { user, password }) = credentials {
             let words = [Some(&b"AUTH"[..]), user.as_deref(), Some(password)];
-            let replies =
-                self.send(&Pipeline::of(&words.into_iter().flatten().collect::<Vec<_>>()))?;
+            let auth = Pipeline::of(&words.into_iter().flatten().collect::<Vec<_>>());
+            let replies = self.greet(endpoint, &auth)?;
             is_rejected = has_code(&replies, "WRONGPASS");
         }
         if !is_rejected {
             let ping = Pipeline::of(&[b"PING"]);
-            let replies = self.send(&ping)?;
+            let replies = self.greet(endpoint, &ping)?;
             if let [Value::Error(text)] = &replies[..]
                 && error_code(text) == "ERR"
                 && self.send(&ping).is_err()
