@@ -50,7 +50,7 @@ class PackageTest(unittest.TestCase):
             self.assertIn("stop hoard-writer.service", self.run_script("prerm", "remove"))
             self.run_script("postrm", "remove")
             self.assertEqual(self.settings.read_text(), "edited")
-            self.assertRegex(self.run_script("postrm", "purge"), f"deluser .* {UNIT['User']}\n")
+            self.assertNotIn("deluser", self.run_script("postrm", "purge"))
             self.assertFalse(self.settings.parent.exists())
 
     def test_a_writer_without_settings_is_not_restarted(self) -> None:
