@@ -33,7 +33,10 @@ install_wheel() {
   PATH=/opt/wheel/bin:$PATH
 }
 
-install_archive() { tar --extract --file dist/scatterhoard-*.tar.gz --strip-components 1 --directory /usr/local; }
+install_archive() {
+  tar -xf dist/scatterhoard-*.tar.gz --strip-components 1 --no-overwrite-dir --keep-directory-symlink -C /usr/local
+}
+
 install_deb() { apt-get install -qq --yes ./dist/scatterhoard_*.deb >/dev/null; }
 
 expect() { [[ $("${@:2}") == "$1" ]] || die "${*:2} does not print: $1"; }
