@@ -76,9 +76,16 @@ pub(super) fn move_to_data_dir(settings: &Settings) -> anyhow::Result<()> {
 
 /// The folder of a node that may stay alone.
 pub(super) fn open(settings: &Settings) -> Option<Arc<dyn Disk>> {
-    let path = path(settings).filter(|_| is_wanted(&settings.config))?;
+    const NOT_SAVED: &str = "keys are not saved; set --data-dir, or --fsync off";
+    if !is_wanted(&settings.config) {
+        return None;
+    }
+    if settings.state_dir.is_none() {
+        warn!(error = "no home folder", "{NOT_SAVED}");
+    }
+    let path = path(settings)?;
     if let Err(error) = fs::create_dir_all(&path) {
-        warn!(path = %path.display(), %error, "keys are not saved; set --data-dir, or --fsync off");
+        warn!(path = %path.display(), %error, "{NOT_SAVED}");
         return None;
     }
     Some(Arc::new(SystemDisk::new(path)))
