@@ -70,12 +70,12 @@ class Node:
                 self.command, cwd=self.folder, env=variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log
             )
 
-    def is_ready(self) -> bool:
+    def is_ready(self, path: str = "/ready") -> bool:
         if self.process.poll() is not None:
             raise TrainingError(f"node {self.folder.name} has exited with {self.process.returncode}")
         request = http.client.HTTPConnection("127.0.0.1", self.cluster_port + HTTP, timeout=WAIT_SECONDS_MAX)
         try:
-            request.request("GET", "/ready")
+            request.request("GET", path)
             return request.getresponse().status == http.HTTPStatus.OK
         except (OSError, http.client.HTTPException):
             return False

@@ -111,8 +111,9 @@ def retry(node: Node, action: Callable[[Connection], T]) -> T:
 
 
 def wait_until_ready(*nodes: Node) -> None:
+    """Checks the whole cluster. A restarted node serves clients before its replicas vote, and a kill would then end the quorum."""
     deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not all(node.is_ready() for node in nodes):
+    while not all(node.is_ready("/ready?cluster") for node in nodes):
         if time.monotonic() > deadline:
             sys.exit(f"the nodes are not ready after {WAIT_SECONDS_MAX} s")
         time.sleep(0.5)
