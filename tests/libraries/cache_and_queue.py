@@ -110,6 +110,7 @@ def run(cluster: Cluster, cleanup: contextlib.ExitStack) -> None:
     # `add` would wait for the moves after each node.
     for node in 4, 5, 6:
         (cluster.directory / str(node)).mkdir()
+        (cluster.directory / f"{node}/log").touch()
         cluster.control("start", node)
     wait_until_empty(lambda: [reason for node in range(1, 7) for reason in cluster.status(node)["not_ready"]])
     await_writes("six nodes")
