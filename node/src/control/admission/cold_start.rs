@@ -30,6 +30,7 @@ use crate::control::admission::takeover;
 use crate::control::context::ControlContext;
 use crate::control::controller::edited_mode;
 use crate::control::discovery::state_file;
+use crate::control::map::forks;
 use crate::control::observation::clock_sync;
 use crate::control::recovery::collect::{CollectError, Collection};
 use crate::control::recovery::{self, controller, join_note};
@@ -285,7 +286,7 @@ impl<'a> Restart<'a> {
             let addr = members[core.shared.rng.next_u64() as usize % members.len()];
             let Some(refusal) = membership::join(core, map.cluster, addr).await? else {
                 self.report_older_folder(&map);
-                self.forget_promises_to_forks();
+                self.forget_promises_to_forks().await;
                 return Ok(Round::Member);
             };
             reason = refusal;
@@ -331,15 +332,20 @@ impl<'a> Restart<'a> {
 
     /// A ballot begins only when the previous generation can never commit again. So if that has admitted this process since, the
     /// candidates are of another history. This one would forget their nodes, and no operator could then end the wait for them.
-    fn forget_promises_to_forks(&self) {
-        let is_disproven = self.core.shared.cluster_map.newest().is_some_and(|map| {
+    async fn forget_promises_to_forks(&self) {
+        let promises = self.storage.folder.update_promises(|it| it.clone());
+        let is_in_earlier_generation = self.core.shared.cluster_map.newest().is_some_and(|map| {
             map.members.contains_key(&self.core.shared.node)
-                && map.epoch.generation < self.earlier_promises.generation
+                && map.epoch.generation < promises.generation
                 // Without it, nothing would distinguish two generations with the same number.
                 && map.versions.allows(Feature::Ancestry)
         });
+        // A promise of this process may have followed its admission, so only a present quorum disproves it.
+        let is_disproven = is_in_earlier_generation
+            && (promises == self.earlier_promises
+                || forks::has_lasting_quorum(self.core, promises.generation).await);
         self.storage.folder.update_promises(|it| {
-            if is_disproven && *it == self.earlier_promises {
+            if is_disproven && *it == promises {
                 *it = SavedPromises::default();
             }
         });

@@ -15,8 +15,8 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use scatterhoard_cluster::View;
 use scatterhoard_ring::{
-    ClusterMap, Epoch, Feature, GenerationId, GivenUp, LABEL_BYTES_MAX, Lists, MEMBERS_MAX,
-    Meeting, MeetingAction, NodeId, Role, Side, meet,
+    ClusterMap, Epoch, Feature, Generation, GenerationId, GivenUp, LABEL_BYTES_MAX, Lists,
+    MEMBERS_MAX, Meeting, MeetingAction, NodeId, Role, Side, meet,
 };
 use scatterhoard_wire::{Versioned, socket_addr};
 use serde::{Deserialize, Serialize};
@@ -471,7 +471,7 @@ async fn resolve_doubts(core: Arc<ControlContext>) {
     loop {
         core.map.forks.has_doubt.notified().await;
         let Some(doubted) = core.map.forks.state.lock().doubted else { continue };
-        let is_fork = has_lasting_quorum(&core, doubted).await;
+        let is_fork = has_lasting_quorum(&core, doubted.0).await;
         let withheld = {
             let mut state = core.map.forks.state.lock();
             state.doubted.take_if(|it| *it == doubted);
@@ -489,7 +489,7 @@ async fn resolve_doubts(core: Arc<ControlContext>) {
 
 /// Returns true if the controller confirms a quorum of an earlier generation twice. The first answer may rest on a lease from
 /// before the recovery.
-async fn has_lasting_quorum(core: &Arc<ControlContext>, (generation, _): GenerationId) -> bool {
+pub(crate) async fn has_lasting_quorum(core: &Arc<ControlContext>, generation: Generation) -> bool {
     let confirm = || async {
         let map = metadata::current_map(core, Instant::now() + QUORUM_TIMEOUT).await;
         map.filter(|it| it.epoch.generation < generation)

@@ -147,29 +147,55 @@ fn a_pair_waits_for_a_survivor_that_only_calls_it_and_then_joins() {
     assert_has(&mut cluster, 2, "survivor");
 }
 
-#[test]
-fn a_promise_to_another_history_does_not_block_the_next_start() {
-    let mut cluster = builder(5, Always).partitions(1).build(seed());
-    cluster.end_invariants();
-    set(&mut cluster, 1, "first");
-    cluster.split(&ALL, &[4, 5]);
-    give_up(&mut cluster, 4, &ALL);
+/// Lets one of the nodes 4 and 5 promise a recovery to the other one, which then loses its power. Returns the first.
+fn promise_in_minority(cluster: &mut Cluster) -> usize {
+    give_up(cluster, 4, &ALL);
     let winner = (0..20_000).find_map(|_| {
         cluster.wait(SECOND / 1000);
-        [4, 5].into_iter().find(|&node| saved_generation(&cluster, node) == 2)
+        [4, 5].into_iter().find(|&node| saved_generation(cluster, node) == 2)
     });
-    let supporter = 9 - winner.expect("the minority recovers the controller");
-    cluster.end_processes(&[4, 5], PowerCut);
-    assert_eq!(saved_generation(&cluster, supporter), 1, "it has only its promise");
+    let winner = winner.expect("the minority recovers the controller");
+    cluster.end_processes(&[winner], PowerCut);
+    9 - winner
+}
 
-    cluster.heal();
-    cluster.restart(supporter);
-    cluster.wait_until("the winner is gone", |it| it.members_known_to(1) == 4 && it.is_stable());
-    set(&mut cluster, supporter, "of-the-majority");
-    let members = [1, 2, 3, supporter];
-    cluster.end_processes(&members, PowerCut);
-    start(&mut cluster, &members);
-    assert_has(&mut cluster, supporter, "of-the-majority");
+#[test]
+fn a_promise_to_another_history_does_not_block_the_next_start() {
+    for is_of_same_process in [false, true] {
+        let mut cluster = builder(5, Always).partitions(1).build(seed());
+        cluster.end_invariants();
+        set(&mut cluster, 1, "first");
+        cluster.split(&ALL, &[4, 5]);
+        if is_of_same_process {
+            cluster.end_processes(&[4, 5], Kill);
+            [4, 5].into_iter().for_each(|node| cluster.restart(node));
+            cluster.wait(5 * SECOND);
+        }
+        let supporter = promise_in_minority(&mut cluster);
+        if !is_of_same_process {
+            cluster.end_processes(&[supporter], PowerCut);
+        }
+        assert_eq!(saved_generation(&cluster, supporter), 1, "it has only its promise");
+
+        cluster.heal();
+        if !is_of_same_process {
+            cluster.restart(supporter);
+        }
+        cluster.wait_until("the winner is gone", |it| {
+            // The supporter may pass the operator's word on.
+            for node in ALL {
+                if it.process_state(node) == ProcessState::Removed {
+                    it.restart(node);
+                }
+            }
+            it.is_stable() && it.members_known_to(1) == 4
+        });
+        set(&mut cluster, supporter, "of-the-majority");
+        let members = [1, 2, 3, supporter];
+        cluster.end_processes(&members, PowerCut);
+        start(&mut cluster, &members);
+        assert_has(&mut cluster, supporter, "of-the-majority");
+    }
 }
 
 #[test]
