@@ -80,6 +80,12 @@ class ClusterScriptTest(unittest.TestCase):
         self.cluster("down")
         self.assertEqual(redis("ping"), "")
 
+    def test_down_stops_a_node_whose_log_was_deleted(self):
+        self.cluster("up")
+        (self.dir / "1/log").unlink()
+        self.cluster("down")
+        self.assertEqual(redis("ping"), "")
+
     def test_one_of_two_starts_is_refused(self):
         with ThreadPoolExecutor() as pool:
             codes = pool.map(lambda _: self.attempt("up").returncode, range(2))
