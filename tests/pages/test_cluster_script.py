@@ -57,12 +57,15 @@ class ClusterScriptTest(unittest.TestCase):
         self.assertEqual(redis("dbsize", port=PORT), "8")
 
     def test_the_files_of_the_user_stay(self):
-        files = [self.dir / "2027/notes", self.dir / "tls/my.key"]
+        files = [self.dir / "2027/notes", self.dir / "tls/my.key", self.dir / "2/notes"]
         self.cluster("up")
         self.cluster("down")
         for file in files:
             file.parent.mkdir()
             file.touch()
+        self.cluster("up")
+        self.cluster("add")
+        self.cluster("down")
         self.cluster("up")
         self.assertTrue(all(it.exists() for it in files))
         self.cluster("status")
