@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { createCache } from "cache-manager";
+import { createCache as createCache7 } from "cache-manager7";
 import { Keyv as Keyv5 } from "keyv";
 import { Keyv as Keyv6 } from "keyv6";
 import { KeyvScatterhoard, Unavailable } from "scatterhoard";
@@ -56,14 +57,30 @@ for (const [name, Keyv] of Object.entries({ Keyv5, Keyv6 })) {
       assert.deepEqual(await keyv.deleteMany(["b", "a"]), Keyv === Keyv5 ? true : [false, true]);
     });
 
-    test("two instances of cache-manager share values", async () => {
-      const [first, second] = [1, 2].map(() =>
-        createCache({ stores: [new Keyv({ store: storeOf(`manager${name}`) })] }),
-      );
-      await first.wrap("key", () => ({ id: 1 }));
-      assert.deepEqual(await second.wrap("key", never), { id: 1 });
-      await second.del("key");
-      assert.equal(await first.get("key"), undefined);
+    for (const [release, create] of Object.entries({ 7: createCache7, 8: createCache })) {
+      test(`two instances of cache-manager ${release} share values`, async () => {
+        const [first, second] = [1, 2].map(() => create({ stores: [open(`manager${release}`)] }));
+        await first.wrap("key", () => ({ id: 1 }));
+        assert.deepEqual(await second.wrap("key", never), { id: 1 });
+        await second.del("key");
+        assert.equal(await first.get("key"), undefined);
+      });
+    }
+
+    test("cache-manager 8 deletes a key for a time to live of 0, and keeps it for null", async () => {
+      const cache = createCache({ stores: [open("forever")], ttl: 3_600_000 });
+      await cache.set("key", 1, null);
+      const [key] = await node.ask("KEYS", `${name}:forever:*`);
+      assert.equal(await node.ask("TTL", key), -1);
+      await cache.set("key", 2, 0);
+      assert.equal(await node.ask("EXISTS", key), 0);
+    });
+
+    test("an error of the store is hidden by cache-manager and Keyv 5, but not by Keyv 6", async () => {
+      const keyv = new Keyv({ store: storeOf(name, { urls: `redis://127.0.0.1:${PORT}`, onWarning() {} }) });
+      if (Keyv === Keyv5) assert.equal(await keyv.get("key"), undefined);
+      else await assert.rejects(keyv.get("key"), /is a cluster port/);
+      assert.equal(await createCache({ stores: [keyv] }).wrap("key", () => 1), 1);
     });
   });
 }

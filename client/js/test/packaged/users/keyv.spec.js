@@ -1,5 +1,6 @@
 import suite from "@keyv/test-suite";
-import { Keyv } from "keyv";
+// The suite is for Keyv 5. package.json overrides its peer range, so that the other tests can have Keyv 6.
+import { Keyv } from "keyv5";
 import { KeyvScatterhoard } from "scatterhoard";
 import * as vitest from "vitest";
 
