@@ -222,7 +222,7 @@ impl<'a> Restart<'a> {
         if findings.facts.company == Company::Nobody {
             map = match controller::map_with_file(core).await {
                 Ok(map) => map,
-                Err(obstacle) => return Ok(Round::Waiting(obstacle.to_string())),
+                Err(obstacle) => return Ok(Round::Waiting(format!("the cluster {obstacle}"))),
             };
             if self.is_alone_in(&map) {
                 findings.facts.company = Company::Single;

@@ -54,7 +54,7 @@ pub(crate) enum PromiseError {
     NotNoted,
     #[error(transparent)]
     Disk(#[from] FileError),
-    #[error("waits for the consent of {node}: {error}")]
+    #[error("this node waits for the consent of {node}: {error}")]
     NotGiven { node: String, error: CallError },
 }
 

@@ -39,9 +39,9 @@ pub(crate) enum Obstacle {
     /// The [explanation](Collection::explain) of a decision to wait.
     #[error("{0}")]
     Decided(String),
-    #[error(transparent)]
+    #[error("is not recovered yet: {0}")]
     Promise(#[from] PromiseError),
-    #[error(transparent)]
+    #[error("cannot be started by this node: {0}")]
     File(#[from] FileError),
     #[error("cannot be started by this node: {0}")]
     Map(#[from] ChangeError),

@@ -47,10 +47,7 @@ impl Destination {
         match any_key::find(contact, &client, &status) {
             Ok((own, _)) => any_key.insert(0, own),
             Err(_) if !any_key.is_empty() => {}
-            Err(error) => {
-                return Err(error)
-                    .context("a restore uses the any-key port (see --to, --user and --password)");
-            }
+            Err(error) => return Err(error).context("cannot use the any-key port (see --to)"),
         }
         let is_reached =
             |member: &&Member| any_key.iter().any(|it| it.to_string() == member.any_key);
