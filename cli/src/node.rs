@@ -121,7 +121,7 @@ async fn run_node(
     let state_dir = state_dir.map(|dir| Arc::new(SystemStateDir::new(dir)) as Arc<dyn StateDir>);
     let environment = Environment { state_dir, ..Environment::system() };
     config.unloaded_folder = default_folder::unloaded(settings);
-    let listening = match default_folder::open(settings) {
+    let listening = match default_folder::open(settings)? {
         None => Node::listen_on(config.clone(), environment, others),
         disk => Node::listen_with_disk(config.clone(), environment, others, disk),
     };

@@ -6,10 +6,11 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// Runs `hoard` with these arguments and only these environment variables.
+/// Runs `hoard` with these arguments and only these environment variables, besides a folder for its state.
 fn hoard(args: &[&str], variables: &[(&str, &str)]) -> (Option<i32>, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hoard"));
-    let output = command.env_clear().envs(variables.iter().copied()).args(args).output();
+    command.env_clear().env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
+    let output = command.envs(variables.iter().copied()).args(args).output();
     let output = output.expect("the binary was built for this test");
     let text = |bytes| String::from_utf8(bytes).expect("it prints UTF-8");
     (output.status.code(), text(output.stdout), text(output.stderr))
@@ -148,6 +149,16 @@ fn what_does_not_work_is_one_line_and_exits_with_1() {
         let args: Vec<&str> = command.iter().copied().chain(["--http", &site]).collect();
         assert_error(&args, &[], 1, &format!("no answer from a node at {site}"));
     }
+}
+
+#[test]
+fn a_single_node_that_cannot_save_its_keys_starts_only_with_fsync_off() {
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let peer = taken.local_addr().unwrap().to_string();
+    let node = ["node", "--listen", "1", "--log", "off", "--peer", &peer];
+    let state = [("HOARD_STATE_DIR", "/dev/null/state")];
+    assert_error(&node, &state, 1, "--fsync off to save none. It cannot create /dev/null/state/");
+    assert_error(&[&node[..], &["--fsync", "off"]].concat(), &state, 1, "cannot listen on");
 }
 
 #[test]

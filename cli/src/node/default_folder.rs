@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use scatterhoard_node::settings::Config;
 use scatterhoard_node::storage::{Disk, Inspection, SystemDisk};
 use scatterhoard_node::{ClusterVersion, Node, PersistenceMode};
@@ -75,20 +75,16 @@ pub(super) fn move_to_data_dir(settings: &Settings) -> anyhow::Result<()> {
 }
 
 /// The folder of a node that may stay alone.
-pub(super) fn open(settings: &Settings) -> Option<Arc<dyn Disk>> {
-    const NOT_SAVED: &str = "keys are not saved; set --data-dir, or --fsync off";
+pub(super) fn open(settings: &Settings) -> anyhow::Result<Option<Arc<dyn Disk>>> {
+    const ADVICE: &str = "a single node saves its keys: give it a writable --state-dir or --data-dir, or --fsync off to save none";
     if !is_wanted(&settings.config) {
-        return None;
+        return Ok(None);
     }
-    if settings.state_dir.is_none() {
-        warn!(error = "no home folder", "{NOT_SAVED}");
-    }
-    let path = path(settings)?;
-    if let Err(error) = fs::create_dir_all(&path) {
-        warn!(path = %path.display(), %error, "{NOT_SAVED}");
-        return None;
-    }
-    Some(Arc::new(SystemDisk::new(path)))
+    ensure!(settings.state_dir.is_some(), "{ADVICE}. This user has no home folder");
+    let Some(path) = path(settings) else { return Ok(None) };
+    fs::create_dir_all(&path)
+        .with_context(|| format!("{ADVICE}. It cannot create {}", path.display()))?;
+    Ok(Some(Arc::new(SystemDisk::new(path))))
 }
 
 /// Lets the next start create a new cluster, with the flags that it has then, such as `--standalone`.
