@@ -13,7 +13,7 @@ if [[ ! -d $out/base ]]; then
   rm -rf "$out"/base.new/var/cache/apt/archives/*.deb
   mv "$out/base.new" "$out/base"
 fi
-rm -rf "$out"/{storage,storage-run,root,stage}
+rm -rf "${out:?}"/{storage,storage-run,root,stage}
 base=$(buildah from scratch)
 cp --archive "$out/base/." "$(buildah mount "$base")"
 buildah config --env PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin --cmd bash "$base"
@@ -33,4 +33,4 @@ build() {
 build image
 build unprivileged --target unprivileged
 cp --archive --link "$(buildah mount "$(buildah from --pull-never localhost/image)")" "$out/root"
-rm -rf "$out"/{storage,storage-run,stage}
+rm -rf "${out:?}"/{storage,storage-run,stage}
