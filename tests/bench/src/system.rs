@@ -514,8 +514,8 @@ pub(crate) fn check_outcome(outcome: Outcome) -> anyhow::Result<Outcome> {
 
 fn hoard_command(program: &Path, node: Ports, seeds: &[Ports], flags: &[&str]) -> Process {
     let mut command = hoard::command(program, node);
-    // The loads are those of a cache, and the peers save nothing either. As variables, so that flags can override them.
-    command.env("HOARD_DIVIDE_PLAIN_MULTI", "yes").env("HOARD_FSYNC", "off");
+    // The loads are those of a cache. As a variable, so that a flag can override it.
+    command.env("HOARD_DIVIDE_PLAIN_MULTI", "yes");
     command.args(hoard::join_flags(node, seeds)).args(flags);
     command
 }
