@@ -1,4 +1,4 @@
-# The binary `hoard` in a small image, which runs a node: docker build -t hoard:0.1.6 .
+# The binary `hoard` in a small image, which runs a node: docker build -t hoard:0.1.7 .
 # docs/operate/docker.md shows how to run it, also in place of the image of Redis.
 
 FROM rust:1.100-slim-bookworm AS build

@@ -6,7 +6,7 @@
 #   docker compose exec -e HOARD_REQUIREPASS="$REDISCLI_AUTH" n1 hoard shard 1
 
 x-image: &image
-  image: hoard:0.1.6
+  image: hoard:0.1.7
   # It is built here. An image of this name in a registry is not ours.
   pull_policy: never
   # The image declares a volume here, which only `redis-server` uses. Without this, each `down` would leave an anonymous one.

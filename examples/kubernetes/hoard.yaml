@@ -92,7 +92,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: hoard}
       containers:
         - name: hoard
-          image: hoard:0.1.6
+          image: hoard:0.1.7
           args: [node]
           env:
             # Includes IPv6 if the advertised address is of that family.

@@ -6,7 +6,7 @@
 import { AsyncResource } from "node:async_hooks";
 import timers from "node:timers";
 
-export const VERSION = "0.1.6";
+export const VERSION = "0.1.7";
 /** Node.js fires a longer timer at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
