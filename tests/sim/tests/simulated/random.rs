@@ -385,7 +385,7 @@ impl Results {
             let fixed =
                 std::env::var("SETTINGS").map_or(String::new(), |it| format!("SETTINGS='{it}' "));
             println!("replay: {fixed}SEED={seed} cargo test --test simulated {module}::the_run");
-            println!("add \"{module} {seed}\" to tests/tests/simulated/failed_seeds.txt");
+            println!("add \"{module} {seed}\" to tests/sim/tests/simulated/failed_seeds.txt");
             self.failed.push(seed);
         }
     }
