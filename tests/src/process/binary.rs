@@ -2,11 +2,15 @@
 
 use std::env;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-/// The node binary: the path in `HOARD_BIN`, or else the binary next to the running test. The latter is built
-/// first, so that no test runs an outdated binary.
+use serde_json::Value;
+
+/// Beginnings of the variables with which cargo describes a package to its tests.
+const PACKAGE_VARIABLES: [&str; 2] = ["CARGO_MANIFEST_", "CARGO_PKG_"];
+
+/// The node binary: the path in `HOARD_BIN`, or else it is built, so that no test runs an outdated binary.
 ///
 /// # Panics
 /// If it cannot be built.
@@ -52,25 +56,23 @@ fn given_or_built(variable: &str, name: &str) -> PathBuf {
 /// Builds a program with the same options as the workspace's tests, so that most of it is already compiled.
 /// It then contains the simulation hooks, which are inactive.
 fn build(name: &str) -> PathBuf {
-    let running = env::current_exe().expect("a running program has a path");
-    let profile_dir = running
-        .ancestors()
-        .skip(1)
-        .find(|dir| !dir.ends_with("deps"))
-        .expect("an executable is in a directory");
-    let target_dir =
-        profile_dir.parent().expect("the profile directory is in the target directory");
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo
         .args(["build", "--quiet", "--workspace", "--bin", name])
-        // With any test, dependencies get the same features as for all tests. Otherwise the server is compiled again.
-        .args(["--test", "module_dependencies", "--target-dir"])
-        .arg(target_dir)
-        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
-    if profile_dir.ends_with("release") {
-        cargo.arg("--release");
+        .args((!cfg!(debug_assertions)).then_some("--release"))
+        .arg("--message-format=json-render-diagnostics")
+        .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."))
+        .stderr(Stdio::inherit());
+    // Cargo has set these for the test. The build script of ring watches them, so it would be built again, with the server.
+    for (variable, _) in env::vars_os() {
+        if variable.to_str().is_some_and(|it| PACKAGE_VARIABLES.iter().any(|p| it.starts_with(p))) {
+            cargo.env_remove(variable);
+        }
     }
-    let status = cargo.status().expect("cargo runs");
-    assert!(status.success(), "cannot build `{name}`");
-    profile_dir.join(name)
+    let output = cargo.output().expect("cargo runs");
+    assert!(output.status.success(), "cannot build `{name}`");
+    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    let mut messages = messages.map(|message| message.expect("cargo prints JSON"));
+    let path = messages.find_map(|message| message["executable"].as_str().map(PathBuf::from));
+    path.expect("cargo names the program that it has built")
 }
