@@ -28,8 +28,6 @@ use crate::release::LAST;
 
 const POSTS_COUNT: i64 = 100;
 const PRODUCERS_COUNT: u64 = 50;
-/// Number of kills of nodes, of workers and of the database, unless `KILLS` is set.
-const KILLS_COUNT: usize = 5;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -54,8 +52,8 @@ fn the_released_writer_and_producer_share_a_queue_with_the_current_ones() {
 /// Runs a worker of each program. Each is killed between a commit and its confirmation. `producer` runs beside the
 /// producers of this process.
 fn count_while_processes_are_killed(programs: [&Path; 2], producer: Option<&Path>) {
-    let kills_count =
-        std::env::var("KILLS").map_or(KILLS_COUNT, |count| count.parse().expect("a number"));
+    // Of nodes, of workers and of the database.
+    let kills_count = scatterhoard_scale::runs(2, 100);
     let seed = 20_261_223;
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::new(3);

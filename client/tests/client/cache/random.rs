@@ -386,14 +386,10 @@ fn run(seed: u64) -> u64 {
     })
 }
 
-/// Number of random runs in each test, unless `COURSES` is set: some seconds. `COURSES=5000` gives ten
-/// thousand in total.
-const COURSES: u64 = 150;
-
 /// `SEED=7 cargo test` repeats one random run.
 fn check(first: u64) {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse().ok());
-    let courses = number("COURSES").unwrap_or(COURSES);
+    let courses = scatterhoard_scale::runs(150, 5000);
     let seeds = match number("SEED") {
         Some(seed) if seed % 2 == first => seed..seed + 1,
         Some(_) => return,

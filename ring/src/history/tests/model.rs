@@ -1,5 +1,5 @@
 //! A search through the acts of an operator: three machines, a copy of the first folder, an outage and two recoveries.
-//! `MODEL_FAULTS=2` adds a third recovery.
+//! `SCALE=100` adds a third recovery.
 //!
 //! [`meet`] and [`start`] are the real ones, and are judged by the true tree of generations. Each meeting has one direction, and any
 //! machines may be cut off. A recovery is one step: by a majority of the folders, or by fewer with `--ended`.
@@ -225,7 +225,7 @@ fn search(mistake: Option<Mistake>, counts: impl Fn(Violation) -> bool) -> Optio
         State { generations, machines: Default::default(), outages_count: 0, are_pods: false };
     first.machines[COPY].is_starting = true;
     let mut open = vec![State { are_pods: true, ..first.clone() }, first];
-    let faults_count = std::env::var("MODEL_FAULTS").map_or(1, |it| it.parse().expect("a number"));
+    let faults_count = if scatterhoard_scale::is_long() { 2 } else { 1 };
     let mut seen = HashSet::new();
     while let Some(state) = open.pop() {
         let mut next =

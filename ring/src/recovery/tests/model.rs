@@ -8,7 +8,7 @@
 //! Each state from which the partition can serve must also be able to settle, with all replicas and without dead members.
 //!
 //! A change of the number of replicas counts as a fault. Each single fault and some pairs are searched.
-//! `MODEL_FAULTS=2` searches all sets of up to that many faults, and single faults without [pruning](World::prune).
+//! `SCALE=100` searches all pairs of faults, and single faults without [pruning](World::prune).
 
 mod controller;
 mod world;
@@ -129,7 +129,7 @@ fn sets(kinds: &[Fault], count: usize) -> Vec<Vec<Fault>> {
 }
 
 fn assert_all_sets_safe(mode: PersistenceMode) {
-    let count = std::env::var("MODEL_FAULTS").map_or(1, |it| it.parse().expect("a number"));
+    let count = if scatterhoard_scale::is_long() { 2 } else { 1 };
     for faults in (1..=count).flat_map(|it| sets(&Fault::ALL, it)) {
         assert_safe(mode, Rules::CURRENT, &faults);
         assert_safe(mode, CONTINUING, &faults);
@@ -158,14 +158,6 @@ fn no_order_of_faults_loses_a_write_that_a_replica_has() {
 }
 
 #[test]
-fn a_survivor_that_leaves_keeps_its_generation() {
-    let wrong = Rules { keeps_initial_replica: false, ..Rules::CURRENT };
-    let faults = [Fault::RestartTwo, Fault::Leave];
-    assert_rule_needed(EverySecond, wrong, &faults, Violation::ReplacedGenerationCommits);
-    assert_safe(EverySecond, Rules { version: 2, ..Rules::CURRENT }, &faults);
-}
-
-#[test]
 fn a_restarted_node_and_a_running_one_serve_without_the_third() {
     let wrong = Rules { version: 2, ..Rules::CURRENT };
     assert_rule_needed(Always, wrong, &[Fault::Kill, Fault::Restart], Violation::NeverServes);
@@ -183,21 +175,6 @@ fn a_higher_minimum_of_replicas_rejects_no_write() {
     let wrong = Rules { defers_minimum: false, ..Rules::CURRENT };
     assert_rule_needed(Off, wrong, &[Fault::MoreReplicas], Violation::RejectsWrites);
     assert_safe(Always, Rules::CURRENT, &[Fault::FewerReplicas, Fault::MoreReplicas]);
-}
-
-#[test]
-fn a_recovery_is_safe_while_the_number_of_replicas_changes() {
-    for change in [Fault::MoreReplicas, Fault::FewerReplicas] {
-        for (mode, fault) in [
-            (Always, Fault::Restart),
-            (Always, Fault::Kill),
-            (Always, Fault::LoseDisk),
-            (EverySecond, Fault::RestartTwo),
-            (Off, Fault::Restart),
-        ] {
-            assert_safe(mode, Rules::CURRENT, &[change, fault]);
-        }
-    }
 }
 
 #[test]
@@ -270,4 +247,32 @@ fn a_recovery_relies_on_joint_configurations() {
     let wrong = Rules { mistake: Some(Mistake::JointIsSkipped), ..Rules::CURRENT };
     let faults = [Fault::TwoReplicas, Fault::FewerReplicas, Fault::Restart];
     assert_rule_needed(Always, wrong, &faults, Violation::ReplacedGenerationCommits);
+}
+
+/// Repeats the search with further pairs of faults.
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_survivor_that_leaves_keeps_its_generation() {
+        let wrong = Rules { keeps_initial_replica: false, ..Rules::CURRENT };
+        let faults = [Fault::RestartTwo, Fault::Leave];
+        assert_rule_needed(EverySecond, wrong, &faults, Violation::ReplacedGenerationCommits);
+        assert_safe(EverySecond, Rules { version: 2, ..Rules::CURRENT }, &faults);
+    }
+
+    #[test]
+    fn a_recovery_is_safe_while_the_number_of_replicas_changes() {
+        for change in [Fault::MoreReplicas, Fault::FewerReplicas] {
+            for (mode, fault) in [
+                (Always, Fault::Restart),
+                (Always, Fault::Kill),
+                (Always, Fault::LoseDisk),
+                (EverySecond, Fault::RestartTwo),
+                (Off, Fault::Restart),
+            ] {
+                assert_safe(mode, Rules::CURRENT, &[change, fault]);
+            }
+        }
+    }
 }

@@ -1,6 +1,6 @@
 //! Collections and blocking commands across nodes, in simulated time.
 //!
-//! `COLLECTION_SEEDS=100` sets the number of random runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
+//! `SCALE=10` adds runs, `FROM=50` sets the first seed, and `SEED=7` selects a single run.
 
 use std::time::Duration;
 
@@ -17,9 +17,6 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Long enough for a command to reach the leader.
 const MOMENT: Duration = Duration::from_millis(100);
-
-/// Default number of random runs. `scripts/test --long` executes more.
-const SEEDS_COUNT: u64 = 3;
 
 /// Number of elements in a collection that needs several pieces of a snapshot.
 const LARGE_COUNT: usize = 12_000;
@@ -193,42 +190,12 @@ fn writes_to_several_slots_have_the_same_effect_on_all_replicas() {
 
 #[test]
 fn random_runs_lose_no_element_and_leave_equal_replicas() {
-    let (from, count) = seeds("COLLECTION_SEEDS", SEEDS_COUNT);
+    let (from, count) = seeds(3, 100);
     run_campaign(
         "collections",
         from..from + count,
         &["long reads during moves", "overlap: entries"],
     );
-}
-
-/// The test above and `scripts/mutants` run this in separate processes.
-#[test]
-fn the_run_of_one_seed_passes() {
-    let seed = single_seed();
-    getrandom::run_seeded(seed, move || {
-        let (mut cluster, leader) =
-            build(Cluster::builder(3).slow_links(has_slow_links(seed)), seed);
-        // The entries of a single writer would not overlap.
-        let writers = cluster.has_slow_links().then(|| Appenders::start(&mut cluster));
-        let mut rng = StdRng::seed_from_u64(seed);
-        for round in 0..10 {
-            abandon_a_wait(&mut cluster, &mut rng, round);
-        }
-        let writer = connect(&mut cluster, leader, 1);
-        for command in ["HSET {c}hash", "ZADD {c}sorted", "SADD {c}set", "RPUSH {c}list"] {
-            let pairs = |batch| {
-                (0..100).map(|at| format!(" {0:030} {0:030}", batch * 100 + at)).collect::<String>()
-            };
-            cluster.send_command_per_key(&writer, 0..LARGE_COUNT / 100, |batch| {
-                format!("{command}{}", pairs(batch))
-            });
-        }
-        read_during_moves(&mut cluster, &mut rng, &writer);
-        replace_a_replica(&mut cluster, &mut rng, (leader, &writer));
-        drop(writers);
-        cluster.wait_converged();
-        println!("counts: {}", cluster.counts());
-    });
 }
 
 /// A client gives up before an element is pushed. The element must stay, or go to a later client.
@@ -298,4 +265,41 @@ fn replace_a_replica(
         assert!(round < 20_000, "the cluster is not settled within the writes");
     }
     cluster.heal();
+}
+
+/// Repeats a run of the campaign with another seed.
+mod long {
+    use super::*;
+
+    /// The campaign and `scripts/mutants` run this in separate processes.
+    #[test]
+    fn the_run_of_one_seed_passes() {
+        let seed = single_seed();
+        getrandom::run_seeded(seed, move || {
+            let (mut cluster, leader) =
+                build(Cluster::builder(3).slow_links(has_slow_links(seed)), seed);
+            // The entries of a single writer would not overlap.
+            let writers = cluster.has_slow_links().then(|| Appenders::start(&mut cluster));
+            let mut rng = StdRng::seed_from_u64(seed);
+            for round in 0..10 {
+                abandon_a_wait(&mut cluster, &mut rng, round);
+            }
+            let writer = connect(&mut cluster, leader, 1);
+            for command in ["HSET {c}hash", "ZADD {c}sorted", "SADD {c}set", "RPUSH {c}list"] {
+                let pairs = |batch| {
+                    (0..100)
+                        .map(|at| format!(" {0:030} {0:030}", batch * 100 + at))
+                        .collect::<String>()
+                };
+                cluster.send_command_per_key(&writer, 0..LARGE_COUNT / 100, |batch| {
+                    format!("{command}{}", pairs(batch))
+                });
+            }
+            read_during_moves(&mut cluster, &mut rng, &writer);
+            replace_a_replica(&mut cluster, &mut rng, (leader, &writer));
+            drop(writers);
+            cluster.wait_converged();
+            println!("counts: {}", cluster.counts());
+        });
+    }
 }

@@ -1,16 +1,16 @@
 //! Random runs that all have outages of many nodes and lasting faults.
 //!
-//! `COMBINED_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
+//! `SCALE=10` adds runs, `FROM=50` sets the first seed, and `SEED=7` selects a single run.
 
 use crate::random::{OVERLAPS, check_run, run_campaign, seeds};
 
-/// Default number of runs. `scripts/test --long` executes more.
+/// Number of runs from which all planned events must occur.
 const SEEDS_COUNT: u64 = 10;
 
-/// Number of runs of `scripts/test --full`.
+/// Default number of runs.
 const FIRST_SEEDS_COUNT: u64 = 6;
 
-/// Events that must occur, unless there are fewer runs than the default.
+/// Events that must occur, unless there are fewer than [`SEEDS_COUNT`] runs.
 const PLANNED: [&str; 28] = [
     "pipelines done on the Cluster port",
     "pipelines done on the AnyKey port",
@@ -44,7 +44,7 @@ const PLANNED: [&str; 28] = [
 
 #[test]
 fn runs_of_all_features_lose_no_write_and_a_healthy_majority_serves() {
-    let (from, count) = seeds("COMBINED_SEEDS", SEEDS_COUNT);
+    let (from, count) = seeds(FIRST_SEEDS_COUNT, 2000);
     let planned: &[&str] = match count {
         SEEDS_COUNT.. => &[&PLANNED[..], &OVERLAPS].concat(),
         FIRST_SEEDS_COUNT.. => &OVERLAPS,
@@ -53,8 +53,13 @@ fn runs_of_all_features_lose_no_write_and_a_healthy_majority_serves() {
     run_campaign("combined", from..from + count, planned);
 }
 
-/// The test above runs this in separate processes.
-#[test]
-fn the_run_of_one_seed_passes() {
-    check_run("outages=true");
+/// Repeats a run of the campaign with another seed.
+mod long {
+    use super::*;
+
+    /// The campaign runs this in separate processes.
+    #[test]
+    fn the_run_of_one_seed_passes() {
+        check_run("outages=true");
+    }
 }

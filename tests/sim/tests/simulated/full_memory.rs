@@ -1,6 +1,6 @@
 //! Clusters that are full and cannot evict.
 //!
-//! The random ones lack the faults that precede this in a random run. `FULL_SEEDS=100` sets their number.
+//! The random ones lack the faults that precede this in a random run. `SCALE=10` adds more of them.
 
 use std::time::Duration;
 
@@ -75,16 +75,21 @@ fn a_smaller_node_gets_the_second_copy_that_deletions_need() {
 
 #[test]
 fn a_client_can_delete_in_random_full_clusters() {
-    let (from, count) = seeds("FULL_SEEDS", 4);
+    let (from, count) = seeds(4, 500);
     run_campaign("full_memory", from..from + count, &["restarts of all full nodes"]);
 }
 
-/// The test above runs this in separate processes.
-#[test]
-fn the_run_of_one_seed_passes() {
-    let seed = single_seed();
-    getrandom::run_seeded(seed, move || {
-        let counts = random_run::run_ending(seed, "full=true operator=false");
-        println!("seed {seed}: full\ncounts: {counts}");
-    });
+/// Repeats a run of the campaign with another seed.
+mod long {
+    use super::*;
+
+    /// The campaign runs this in separate processes.
+    #[test]
+    fn the_run_of_one_seed_passes() {
+        let seed = single_seed();
+        getrandom::run_seeded(seed, move || {
+            let counts = random_run::run_ending(seed, "full=true operator=false");
+            println!("seed {seed}: full\ncounts: {counts}");
+        });
+    }
 }

@@ -494,15 +494,6 @@ fn another_application_loads_after_the_lease_holder_is_killed() {
     assert_eq!(loads.load(Ordering::Relaxed), 2, "one more");
 }
 
-#[test]
-fn random_faults_cause_no_read_beyond_the_staleness_bound() {
-    let mut all = Reads::default();
-    for reads in [0, 1, 2, 3, 4, 7, 9, 10].map(run_seed) {
-        all = Reads { count: all.count + reads.count, near: all.near + reads.near };
-    }
-    assert!(all.near > 1_000_000, "{all:?}: it was about copies");
-}
-
 /// Runs a single seed, for `scripts/mutants` and for debugging.
 #[test]
 fn the_run_of_one_seed_passes() {
@@ -566,4 +557,18 @@ fn run_seed(seed: u64) -> Reads {
     assert!(acked > 100, "too few writes were acknowledged");
     crate::random::assert_overlap(&cluster);
     Reads { count: reads[0].count + reads[1].count, near: reads[0].near + reads[1].near }
+}
+
+/// Repeats the run of one seed with further ones.
+mod long {
+    use super::*;
+
+    #[test]
+    fn random_faults_cause_no_read_beyond_the_staleness_bound() {
+        let mut all = Reads::default();
+        for reads in [0, 1, 2, 3, 4, 7, 9, 10].map(run_seed) {
+            all = Reads { count: all.count + reads.count, near: all.near + reads.near };
+        }
+        assert!(all.near > 1_000_000, "{all:?}: it was about copies");
+    }
 }

@@ -330,11 +330,6 @@ fn a_resumed_node_serves_no_stale_values() {
     assert_eq!(read_near(&mut cluster, reader, "k"), Some("new".to_owned()));
 }
 
-#[test]
-fn random_faults_cause_no_read_beyond_the_staleness_bound() {
-    (0..6).for_each(run_seed);
-}
-
 /// Runs a single seed, for `scripts/mutants` and for debugging.
 #[test]
 fn the_run_of_one_seed_passes() {
@@ -393,4 +388,14 @@ fn run_seed(seed: u64) {
     println!("seed {seed}: {acked} writes, {reads} reads, {hits} from copies of the last lives");
     assert!(acked > 50 && reads > 1000 && hits > 100, "too few operations");
     crate::random::assert_overlap(&cluster);
+}
+
+/// Repeats the run of one seed with further ones.
+mod long {
+    use super::*;
+
+    #[test]
+    fn random_faults_cause_no_read_beyond_the_staleness_bound() {
+        (0..6).for_each(run_seed);
+    }
 }

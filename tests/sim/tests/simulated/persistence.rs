@@ -1,5 +1,5 @@
 //! Persistence on simulated disks. `SEED=7` gives every scenario another course. Most scenarios run with one of their
-//! modes or sizes, which depends on the seed; `VARIANTS=all` runs them all.
+//! modes or sizes, which depends on the seed; `SCALE=100` runs them all.
 
 mod absent_nodes;
 mod changed_voters;
@@ -35,10 +35,10 @@ fn seed() -> u64 {
     number("SEED").unwrap_or(0)
 }
 
-/// One of the variants of the running test, or all with `VARIANTS=all`. The choice differs between tests.
+/// One of the variants of the running test, or all with `SCALE=100`. The choice differs between tests.
 fn sample<T>(variants: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut variants = Vec::from_iter(variants);
-    if std::env::var("VARIANTS").is_ok_and(|it| it == "all") {
+    if scatterhoard_scale::is_long() {
         return variants;
     }
     let choice = seed() as usize + std::thread::current().name().map_or(0, str::len);

@@ -1,7 +1,7 @@
 //! Random runs with faults in simulated time: checks invariants at every event, linearizability at the end,
 //! and that all planned faults and events occurred.
 //!
-//! `SEEDS=5000` sets the number of runs, `FROM=1000` the first seed, and `SEED=9021` selects a single run.
+//! `SCALE=10` adds runs, `FROM=1000` sets the first seed, and `SEED=9021` selects a single run.
 //! `SETTINGS="nodes=1 standalone=true"` fixes settings, which each run prints.
 //! Each run has its own process: otherwise it would not be reproducible.
 
@@ -15,7 +15,7 @@ use scatterhoard_check::history::Outcome;
 use scatterhoard_check::linear;
 use scatterhoard_sim::{Cluster, Coverage, getrandom, random_run};
 
-/// Default number of runs. `scripts/test` executes fewer, and with `--long` more.
+/// Number of runs from which all planned events must occur.
 const SEEDS_COUNT: u64 = 60;
 
 /// Environment variable with the seed for the process of a run.
@@ -158,7 +158,7 @@ pub(super) const OVERLAPS: [&str; 7] = [
 const IN_EVERY_RUN: [&str; 4] =
     ["controller leaders", "partition leaders", "entries acknowledged", "reads by lease"];
 
-/// Number of runs of `scripts/test`, from seed 0.
+/// Default number of runs, from seed 0.
 const FIRST_SEEDS_COUNT: u64 = 12;
 
 /// Events that occur in these runs. The list must not depend on the exact course of a run, which changes with the
@@ -208,27 +208,13 @@ const IN_FIRST_SEEDS: [&str; 37] = [
 
 #[test]
 fn random_runs_are_linearizable_and_violate_no_invariant() {
-    let (from, count) = seeds("SEEDS", SEEDS_COUNT);
+    let (from, count) = seeds(FIRST_SEEDS_COUNT, 5000);
     let planned: &[&str] = match count {
         SEEDS_COUNT.. => &[PLANNED, &OVERLAPS].concat(),
         FIRST_SEEDS_COUNT.. if from == 0 => &[&IN_FIRST_SEEDS[..], &OVERLAPS].concat(),
         _ => &IN_EVERY_RUN,
     };
     run_campaign("random", from..from + count, planned);
-}
-
-#[test]
-fn the_seeds_that_have_failed_pass() {
-    let lines = include_str!("failed_seeds.txt").lines();
-    let mut results = Results::default();
-    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let mut words = line.split_whitespace();
-        let module = words.next().expect(line);
-        let seed = words.next().and_then(|it| it.parse().ok()).expect(line);
-        results.add(module, seed, &run_in_process(module, seed));
-    }
-    assert!(results.failed.is_empty(), "these seeds failed: {:?}", results.failed);
-    assert!(results.undecided.is_empty(), "too hard for the checker: {:?}", results.undecided);
 }
 
 #[test]
@@ -246,12 +232,6 @@ fn settings_that_no_run_has_together_are_reported() {
     let runs = ["1 a=x, 0 a=y, 1 b=x, 9 crash", "1 a=y, 1 b=y, 0 b=z", "1 a=x, 1 b=y"];
     let runs = runs.map(|it| Coverage::parse(it).unwrap());
     assert_eq!(random_run::pairs_never_met(&runs), [("a=y", vec!["b=x"])].into());
-}
-
-/// The first test above runs this in separate processes.
-#[test]
-fn the_run_of_one_seed_passes() {
-    check_run("");
 }
 
 /// Executes the run of the selected seed with these settings, and checks its history.
@@ -295,11 +275,11 @@ pub(super) fn single_seed() -> u64 {
     number(RUN_SEED).or_else(|| number("SEED")).unwrap_or(1_000_000)
 }
 
-/// Returns the first seed and the number of runs, which this environment variable may set.
-pub(super) fn seeds(variable: &str, default_count: u64) -> (u64, u64) {
+/// Returns the first seed and the number of runs of a campaign with these two sizes.
+pub(super) fn seeds(short_count: u64, long_count: u64) -> (u64, u64) {
     match number("SEED") {
         Some(seed) => (seed, 1),
-        None => (number("FROM").unwrap_or(0), number(variable).unwrap_or(default_count)),
+        None => (number("FROM").unwrap_or(0), scatterhoard_scale::runs(short_count, long_count)),
     }
 }
 
@@ -363,7 +343,7 @@ fn run_in_process(module: &str, seed: u64) -> Output {
     let this = std::env::current_exe().expect("a test knows its binary");
     let mut child = Command::new(this);
     child
-        .args(["--exact", &format!("{module}::the_run_of_one_seed_passes"), "--nocapture"])
+        .args(["--exact", &format!("{module}::long::the_run_of_one_seed_passes"), "--nocapture"])
         .env(RUN_SEED, seed.to_string());
     child.output().expect("a test binary can be started")
 }
@@ -384,7 +364,9 @@ impl Results {
             println!("{errors}\n{out}");
             let fixed =
                 std::env::var("SETTINGS").map_or(String::new(), |it| format!("SETTINGS='{it}' "));
-            println!("replay: {fixed}SEED={seed} cargo test --test simulated {module}::the_run");
+            println!(
+                "replay: {fixed}SEED={seed} cargo test --test simulated {module}::long::the_run"
+            );
             println!("add \"{module} {seed}\" to tests/sim/tests/simulated/failed_seeds.txt");
             self.failed.push(seed);
         }
@@ -411,4 +393,29 @@ impl Results {
 /// Number in an environment variable.
 pub(super) fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
+}
+
+/// Repeats the runs of the campaigns with other seeds.
+mod long {
+    use super::*;
+
+    #[test]
+    fn the_seeds_that_have_failed_pass() {
+        let lines = include_str!("failed_seeds.txt").lines();
+        let mut results = Results::default();
+        for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+            let mut words = line.split_whitespace();
+            let module = words.next().expect(line);
+            let seed = words.next().and_then(|it| it.parse().ok()).expect(line);
+            results.add(module, seed, &run_in_process(module, seed));
+        }
+        assert!(results.failed.is_empty(), "these seeds failed: {:?}", results.failed);
+        assert!(results.undecided.is_empty(), "too hard for the checker: {:?}", results.undecided);
+    }
+
+    /// The campaign runs this in separate processes.
+    #[test]
+    fn the_run_of_one_seed_passes() {
+        check_run("");
+    }
 }

@@ -1,7 +1,7 @@
 //! Random runs with transactions and scripts in several databases: the history is strictly serializable, and
 //! `EXEC` fails after a watched key has expired.
 //!
-//! `TRANSACTION_SEEDS=100` sets the number of runs, `FROM=50` the first seed, and `SEED=7` selects a single run.
+//! `SCALE=10` adds runs, `FROM=50` sets the first seed, and `SEED=7` selects a single run.
 
 use super::random::{OVERLAPS, check_run, run_campaign, seeds};
 
@@ -29,14 +29,19 @@ const PLANNED: [&str; 15] = [
 
 #[test]
 fn random_runs_are_strictly_serializable() {
-    let (from, count) = seeds("TRANSACTION_SEEDS", SEEDS_COUNT);
+    let (from, count) = seeds(SEEDS_COUNT, 500);
     let planned: &[&str] =
         if count < SEEDS_COUNT { &[] } else { &[&PLANNED[..], &OVERLAPS].concat() };
     run_campaign("transactions", from..from + count, planned);
 }
 
-/// The test above and `scripts/mutants` run this in separate processes.
-#[test]
-fn the_run_of_one_seed_passes() {
-    check_run("transactions=true keys=false outages=false");
+/// Repeats a run of the campaign with another seed.
+mod long {
+    use super::*;
+
+    /// The campaign and `scripts/mutants` run this in separate processes.
+    #[test]
+    fn the_run_of_one_seed_passes() {
+        check_run("transactions=true keys=false outages=false");
+    }
 }

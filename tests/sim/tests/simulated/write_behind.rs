@@ -1,7 +1,7 @@
 //! Writes through a cluster to a database, in simulated time: each acknowledged operation is written exactly once, and each
 //! with an unknown outcome at most once, while producers, workers, nodes and connections fail.
 //!
-//! `WRITE_SEEDS=100` sets the number of runs, `FROM=50` the first seed.
+//! `SCALE=10` adds runs, and `FROM=50` sets the first seed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -450,22 +450,6 @@ const PLANNED: [PlannedEvent; 6] = [
     ("the queue is full", |_, it| it.direct_writes > 0),
 ];
 
-#[test]
-fn random_faults_cause_no_lost_and_no_repeated_write() {
-    let from = number("FROM").unwrap_or(0);
-    let count = number("WRITE_SEEDS").unwrap_or(SEEDS_COUNT);
-    let mut untested = PLANNED.to_vec();
-    for seed in from..from + count.max(SEEDS_COUNT_FOR_COVERAGE) {
-        if seed >= from + count && untested.is_empty() {
-            break;
-        }
-        let (operations, database) = run_seed(seed);
-        untested.retain(|(_, has_occurred)| !has_occurred(&operations, &database));
-    }
-    let untested: Vec<_> = untested.iter().map(|(event, _)| event).collect();
-    assert!(untested.is_empty(), "not tested: {untested:?}");
-}
-
 /// Runs a single seed, for `scripts/mutants` and for debugging.
 #[test]
 fn the_run_of_one_seed_passes() {
@@ -489,4 +473,25 @@ fn run_seed(seed: u64) -> (OperationCounts, DatabaseCounts) {
         }
         (counts, run.database.counts())
     })
+}
+
+/// Repeats the run of one seed with further ones.
+mod long {
+    use super::*;
+
+    #[test]
+    fn random_faults_cause_no_lost_and_no_repeated_write() {
+        let from = number("FROM").unwrap_or(0);
+        let count = scatterhoard_scale::runs(SEEDS_COUNT, 200);
+        let mut untested = PLANNED.to_vec();
+        for seed in from..from + count.max(SEEDS_COUNT_FOR_COVERAGE) {
+            if seed >= from + count && untested.is_empty() {
+                break;
+            }
+            let (operations, database) = run_seed(seed);
+            untested.retain(|(_, has_occurred)| !has_occurred(&operations, &database));
+        }
+        let untested: Vec<_> = untested.iter().map(|(event, _)| event).collect();
+        assert!(untested.is_empty(), "not tested: {untested:?}");
+    }
 }

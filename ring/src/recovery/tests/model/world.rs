@@ -318,7 +318,7 @@ impl World {
             mode,
             rules,
             faults: faults.to_vec(),
-            is_exhaustive: faults.len() == 1 && std::env::var_os("MODEL_FAULTS").is_some(),
+            is_exhaustive: faults.len() == 1 && scatterhoard_scale::is_long(),
             maps: Vec::new(),
             map_numbers: Table::default(),
             changed: Table::default(),

@@ -1,7 +1,7 @@
 //! A power cut at every operation of the disks. Each activity runs once to count its operations, and then again with the
 //! same seed for each of a sample of them.
 //!
-//! `CUTS=100` sets the size of each sample, `CUTS=all` leaves none out, and `CUT=57` selects one operation.
+//! `SCALE=500` makes samples of 100, and `CUT=57` selects one operation.
 
 use scatterhoard_ring::PersistenceMode::{Always, EverySecond, Off, Snapshot};
 use scatterhoard_sim::Outage::{Kill, PowerCut};
@@ -26,10 +26,7 @@ pub(super) fn for_each_cut(default_count: u64, run: impl Fn(u64) -> u64 + Copy +
     }
     let total = run(u64::MAX);
     assert!(total > 0, "the activity uses the disks");
-    let count = match std::env::var("CUTS").as_deref() {
-        Ok("all") => total,
-        _ => number("CUTS").unwrap_or(default_count).min(total),
-    };
+    let count = scatterhoard_scale::runs(default_count, 20).min(total);
     for sample in 0..count {
         run((2 * sample + 1) * total / (2 * count));
     }

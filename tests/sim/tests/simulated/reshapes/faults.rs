@@ -221,7 +221,12 @@ fn every_role_may_be_killed_at_every_step() {
     (FIRST_MATRIX_SEED..FIRST_MATRIX_SEED + 9).for_each(fail_a_role_at_a_step);
 }
 
-#[test]
-fn every_role_may_be_cut_off_or_suspended_at_every_step() {
-    (FIRST_MATRIX_SEED + 9..FIRST_MATRIX_SEED + 27).for_each(fail_a_role_at_a_step);
+/// Repeats the failures of each role with other faults.
+mod long {
+    use super::*;
+
+    #[test]
+    fn every_role_may_be_cut_off_or_suspended_at_every_step() {
+        (FIRST_MATRIX_SEED + 9..FIRST_MATRIX_SEED + 27).for_each(fail_a_role_at_a_step);
+    }
 }

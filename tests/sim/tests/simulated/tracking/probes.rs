@@ -292,13 +292,18 @@ fn run(seed: u64) {
     crate::random::assert_overlap(&cluster);
 }
 
-#[test]
-fn no_probe_confirms_an_old_value_or_blocks_during_random_faults() {
-    (0..6).for_each(run);
-}
-
 /// Runs a single seed, for `scripts/mutants` and for debugging.
 #[test]
 fn the_run_of_one_seed_passes() {
     run(crate::random::single_seed());
+}
+
+/// Repeats the run of one seed with further ones.
+mod long {
+    use super::*;
+
+    #[test]
+    fn no_probe_confirms_an_old_value_or_blocks_during_random_faults() {
+        (0..6).for_each(run);
+    }
 }
