@@ -9,7 +9,6 @@
 )]
 
 mod binary;
-pub mod certificates;
 pub mod differential;
 pub mod failover;
 mod node;
@@ -32,7 +31,7 @@ pub use scatterhoard_chaos::stop_guard::StopGuard;
 pub use scatterhoard_chaos::{client, resp, workload};
 pub use scatterhoard_launch::http::{Response, get as http_get, request as http_request};
 pub use scatterhoard_launch::postgres::Postgres;
-pub use scatterhoard_launch::{PortBlock, Ports, wait_until};
+pub use scatterhoard_launch::{PortBlock, Ports, certificates, wait_until};
 use scatterhoard_launch::{Signal, hoard, wait_ready};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;

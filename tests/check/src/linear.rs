@@ -17,7 +17,7 @@ mod model;
 mod object;
 mod read_texts;
 mod search;
-#[cfg(test)]
+#[cfg(all(test, feature = "long"))]
 mod stateright;
 mod supply;
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! [`wait_ready`]. No process outlives its owner. This crate does not link the server, so it can start any release.
 #![expect(clippy::disallowed_methods, reason = "runs real processes in real time")]
 
+pub mod certificates;
 pub mod hoard;
 pub mod http;
 pub mod mysql;

@@ -6,9 +6,11 @@ use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
+use scatterhoard_tests::process::hoard_path;
+
 /// Runs `hoard` with these arguments and only these environment variables, besides a folder for its state.
 fn hoard(args: &[&str], variables: &[(&str, &str)]) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hoard"));
+    let mut command = Command::new(hoard_path());
     command.env_clear().env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR"));
     let output = command.envs(variables.iter().copied()).args(args).output();
     let output = output.expect("the binary was built for this test");
@@ -62,7 +64,7 @@ fn a_path_in_the_file_is_relative_to_it_even_if_the_working_directory_has_that_n
     fs::write(dir.path().join("etc/hoard.toml"), "admin-token-file = 'token'\n").unwrap();
     fs::write(dir.path().join("etc/token"), "intended").unwrap();
     fs::write(dir.path().join("token"), "stray").unwrap();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hoard"));
+    let mut command = Command::new(hoard_path());
     command.env_clear().current_dir(dir.path()).args(["check-config", "etc/hoard.toml"]);
     let output = command.output().unwrap();
     let out = String::from_utf8(output.stdout).unwrap();
@@ -178,7 +180,7 @@ fn a_port_without_http_is_recognized() {
     // A node answers with an error, and Redis closes the connection.
     for reply in ["-ERR unknown command\r\n", ""] {
         let site = TcpListener::bind("127.0.0.1:0").unwrap();
-        let status = Command::new(env!("CARGO_BIN_EXE_hoard"))
+        let status = Command::new(hoard_path())
             .args(["status", "--http", &site.local_addr().unwrap().to_string()])
             .stderr(Stdio::piped())
             .spawn()
@@ -207,7 +209,7 @@ fn a_node_before_0_1_5_gets_an_error_and_no_change() {
         ("0.1.4", "upgrade"),
     ] {
         let site = TcpListener::bind("127.0.0.1:0").unwrap();
-        let command = Command::new(env!("CARGO_BIN_EXE_hoard"))
+        let command = Command::new(hoard_path())
             .args(line.split(' '))
             .args(["--http", &site.local_addr().unwrap().to_string()])
             .stderr(Stdio::piped())
@@ -231,7 +233,7 @@ fn a_node_before_0_1_5_gets_an_error_and_no_change() {
 fn a_node_is_drained_by_its_name_whatever_that_is() {
     let site = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = site.local_addr().unwrap().to_string();
-    let drain = Command::new(env!("CARGO_BIN_EXE_hoard"))
+    let drain = Command::new(hoard_path())
         .args(["drain", "rack 4/a&b=é+", "--http", &address])
         .stdout(Stdio::piped())
         .spawn()

@@ -20,18 +20,17 @@ fn get(addr: SocketAddr, path: &str) -> Value {
     serde_json::from_str(&response.body).expect("JSON")
 }
 
-/// Checks all queries that return JSON against their schemas.
+/// Sends all queries that return JSON. With the feature `long`, checks the responses against their schemas.
 fn check_responses(addr: SocketAddr) {
     let document = get(addr, "/api/openapi.json");
     let paths = document["paths"].as_object().expect("an object");
     let mut checked_count = 0;
     for (path, operations) in paths {
         let content = &operations["get"]["responses"]["200"]["content"];
-        let Some(schema) = content["application/json"]["schema"].as_object() else { continue };
-        // References in the schema start at the document.
-        let mut schema = schema.clone();
-        schema.insert("components".to_owned(), document["components"].clone());
-        let validator = jsonschema::validator_for(&Value::Object(schema)).expect("a valid schema");
+        let schema = &content["application/json"]["schema"];
+        if !schema.is_object() {
+            continue;
+        }
         let parameters = operations["get"]["parameters"].as_array().into_iter().flatten();
         let examples = parameters.filter(|parameter| parameter["required"] == true).map(|it| {
             format!(
@@ -41,14 +40,25 @@ fn check_responses(addr: SocketAddr) {
             )
         });
         let response = get(addr, &format!("{path}?{}", examples.collect::<Vec<_>>().join("&")));
-        let errors: Vec<_> = validator
-            .iter_errors(&response)
-            .map(|error| format!("{}: {error}", error.instance_path()))
-            .collect();
-        assert!(errors.is_empty(), "{path}: {errors:#?}\n{response:#}");
+        assert!(response.is_object() || response.is_array(), "{path}: {response}");
+        #[cfg(feature = "long")]
+        check_schema(path, &response, schema, &document);
         checked_count += 1;
     }
     assert!(checked_count >= 9, "{checked_count}");
+}
+
+#[cfg(feature = "long")]
+fn check_schema(path: &str, response: &Value, schema: &Value, document: &Value) {
+    // References in the schema start at the document.
+    let mut schema = schema.clone();
+    schema["components"] = document["components"].clone();
+    let validator = jsonschema::validator_for(&schema).expect("a valid schema");
+    let errors: Vec<_> = validator
+        .iter_errors(response)
+        .map(|error| format!("{}: {error}", error.instance_path()))
+        .collect();
+    assert!(errors.is_empty(), "{path}: {errors:#?}\n{response:#}");
 }
 
 #[test]

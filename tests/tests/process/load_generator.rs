@@ -1,5 +1,4 @@
 //! Tests of `hoard bench` as a process, against a node and against `redis-server`.
-#![cfg(test)]
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,8 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use scatterhoard_launch::{PortBlock, Ports, hoard, redis, wait_until};
 use scatterhoard_load::{Connection, Session};
 use scatterhoard_resp::Value;
-
-const HOARD: &str = env!("CARGO_BIN_EXE_hoard");
+use scatterhoard_tests::process::hoard_path;
 
 /// Timeout for any condition. Long, because tests share a machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,7 +23,7 @@ struct Server {
 
 impl Server {
     fn hoard() -> Self {
-        Self::start(|ports| hoard::command(Path::new(HOARD), ports))
+        Self::start(|ports| hoard::command(hoard_path(), ports))
     }
 
     fn redis() -> Self {
@@ -56,7 +54,7 @@ impl Server {
 }
 
 fn bench_command(server: &str, flags: &str) -> Command {
-    let mut command = Command::new(HOARD);
+    let mut command = Command::new(hoard_path());
     command.env_clear().args(["bench", server, "--keys", "100", "-c", "3"]);
     command.args(flags.split_whitespace()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command

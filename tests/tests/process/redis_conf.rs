@@ -1,6 +1,6 @@
 //! Nodes that get their addresses, users and limits from a redis.conf, and `hoard check-config`.
 
-mod interrupted;
+mod examples;
 mod settings;
 
 use std::fs;

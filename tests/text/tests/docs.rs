@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
@@ -67,7 +66,7 @@ impl Page {
 }
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
 }
 
 /// Returns the paths of the project's files, relative to the root. A source archive has no git to list them.
@@ -206,20 +205,11 @@ fn pages_that_the_code_names_exist() {
     assert_no_problems(&problems);
 }
 
-fn node_help() -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_hoard"));
-    let output = command.env_clear().args(["node", "--help"]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
-}
-
-/// Returns the flags in `hoard node --help`.
+/// Returns the flags in `hoard node --help`. `scripts/reference --check` compares their page with the binary.
 fn flags_in_help() -> BTreeSet<String> {
-    let help = node_help();
-    // The line of a flag is indented by up to six spaces, its description by ten.
-    let lines = help.lines().filter(|it| it.starts_with(' ') && !it.starts_with("          "));
-    let flags = lines.filter_map(|line| line.split_whitespace().find(|it| it.starts_with("--")));
-    flags.filter(|flag| *flag != "--help").map(str::to_owned).collect()
+    let page = fs::read_to_string(root().join("docs/reference/node-flags.md")).unwrap();
+    let flags = page.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
+    flags.filter(|flag| flag.starts_with("--")).map(str::to_owned).collect()
 }
 
 #[test]

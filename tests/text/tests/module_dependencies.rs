@@ -1,6 +1,6 @@
 //! The modules of the server depend on each other in one direction only (ARCHITECTURE.md, "Modules of the
 //! server"). To print the dependencies:
-//! `cargo test -p scatterhoard-node --test module_dependencies -- --nocapture`
+//! `cargo test --test module_dependencies -- --nocapture`
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -62,7 +62,7 @@ fn folders_of_the_control_plane_depend_in_one_direction() {
 fn assert_order(folder: &str, layers: &[&str], prefixes: &[&str]) {
     let place = |module: &str| layers.iter().take_while(|&&layer| layer != module).count();
     let (mut errors, mut imports_count) = (Vec::new(), 0);
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(folder);
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/src").join(folder);
     for entry in fs::read_dir(source).expect("the sources exist") {
         let (path, mut used) = (entry.expect("readable").path(), BTreeSet::new());
         let module = path.file_stem().expect("a name").to_string_lossy().into_owned();
@@ -82,7 +82,7 @@ fn assert_order(folder: &str, layers: &[&str], prefixes: &[&str]) {
 
 #[test]
 fn modules_depend_in_one_direction() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node/src");
     let mut dependencies = BTreeMap::<String, BTreeSet<String>>::new();
     for entry in fs::read_dir(&source).expect("the sources exist") {
         let path = entry.expect("readable").path();

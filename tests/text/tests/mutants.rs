@@ -78,7 +78,10 @@ fn mutants_change_only_sources_of_the_product() {
 }
 
 fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the tests lie in the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .ancestors()
+        .nth(2)
+        .expect("the tests lie in the workspace")
 }
 
 fn patches() -> Vec<PathBuf> {

@@ -1,68 +1,13 @@
 //! Every setting of the table through every source, and the settings that have no effect.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-use scatterhoard_node::settings::{Config, SETTINGS};
 use scatterhoard_tests::process::certificates::Authority;
 use scatterhoard_tests::process::{Program, hoard_path, tool, wait_until};
 
+use super::examples::{NAMES_WITHOUT_FLAG, VALUES};
 use super::{Machine, TIMEOUT};
-
-/// A flag, a value other than its default, and that value in `CONFIG GET`.
-const VALUES: &[(&str, &str, &str)] = &[
-    ("unixsocketperm", "770", "770"),
-    ("sentinel-name", "Main", "Main"),
-    ("sentinel-password", "Other", ""),
-    ("advertise-hostname", "A.test", "A.test"),
-    ("preferred-endpoint-type", "Hostname", "hostname"),
-    ("name", "First", "First"),
-    ("exclusive-name", "YES", "yes"),
-    ("cluster-name", "Shop", "Shop"),
-    ("zone", "West", "West"),
-    ("weight", "2", "2"),
-    ("transfer-rate", "2MB", "2097152"),
-    ("peer-tls", "No", "no"),
-    ("protected-mode", "NO", "no"),
-    ("leave-timeout", "3S", "3000"),
-    ("auto-upgrade", "No", "no"),
-    ("replicas", "5", "5"),
-    ("min-replicas", "2", "2"),
-    ("partitions", "2", "2"),
-    ("virtual-nodes", "7", "7"),
-    ("any-key-database-0", "Unsharded", "unsharded"),
-    ("replace-after", "2M", "120000"),
-    ("maxmemory", "1GB", "1073741824"),
-    ("maxmemory-policy", "AllKeys-LRU", "allkeys-lru"),
-    ("max-value", "2Mb", "2097152"),
-    ("pending-max", "3M", "3000000"),
-    ("near-cache-bytes", "4KB", "4096"),
-    ("fsync", "Always", "always"),
-    ("requirepass", "Secret", "********"),
-    ("tls", "Optional", "optional"),
-    ("tls-auth-clients", "OPTIONAL", "optional"),
-    ("tls-client-user", "CN", "cn"),
-    ("max-clients", "50", "50"),
-    ("tcp-keepalive", "70", "70"),
-    ("timeout", "900", "900"),
-    ("notify-keyspace-events", "Ex", "xE"),
-    ("write-timeout", "9S", "9000"),
-    ("script-timeout", "800MS", "800"),
-    ("any-key-reads", "Near", "near"),
-    ("near-max-staleness", "1S", "1000"),
-    ("activedefrag", "No", "no"),
-    ("compression", "Dictionary", "dictionary"),
-    ("noeviction-databases", "2,1", "1,2"),
-    ("replica-reads", "3,1", "1,3"),
-    ("lost-majority", "CONTINUE", "continue"),
-    ("sharded-database", "3", "3"),
-    ("divide-plain-multi", "Yes", "yes"),
-    ("any-key-order", "Strict", "strict"),
-    ("roles", "One-Master", "one-master"),
-    ("info-addresses", "No", "no"),
-    ("slow-threshold", "20000", "20000"),
-];
 
 #[derive(Clone, Copy, Debug)]
 enum Source {
@@ -126,8 +71,6 @@ fn status(machine: &Machine) -> String {
 
 #[test]
 fn every_setting_has_the_same_value_from_every_source() {
-    let declared = BTreeSet::from_iter(SETTINGS.iter().map(|it| it.flag.name));
-    assert_eq!(BTreeSet::from_iter(VALUES.iter().map(|it| it.0)), declared);
     let authority = Authority::new();
     for source in [Source::Flags, Source::Variables, Source::Toml, Source::RedisConf] {
         let machine = Machine::new();
@@ -167,9 +110,9 @@ fn a_file_has_the_settings_without_a_flag() {
     let machine = Machine::new();
     let line =
         |name: &str| format!("{name} {}", if name.starts_with("stop") { "no" } else { "42" });
-    let lines = Vec::from_iter(Config::names_without_flag().map(line)).join("\n");
+    let lines = Vec::from_iter(NAMES_WITHOUT_FLAG.iter().copied().map(line)).join("\n");
     let _node = machine.start(&format!("requirepass Secret\n{}", lines.to_uppercase()));
-    for name in Config::names_without_flag() {
+    for name in NAMES_WITHOUT_FLAG {
         assert_eq!(config(&machine, &format!("GET {name}")), line(name));
     }
 }

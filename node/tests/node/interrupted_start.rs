@@ -85,7 +85,8 @@ impl File {
         let (mut it, any) = (Config::default(), SocketAddr::from(([127, 0, 0, 1], 0)));
         [it.listen, it.any_key, it.http, it.peer] = [any; 4];
         it.contact_timeout = Duration::ZERO;
-        it.write_timeout = super::TIMEOUT;
+        // Long, because tests share a machine.
+        it.write_timeout = Duration::from_secs(60);
         it.replaces_redis = true;
         it.fsync = Some(mode);
         match self {

@@ -1,6 +1,6 @@
 //! Rows per second that `SqlSink` writes, and statements per batch, for 1,000 different rows of one table.
 //!
-//! `cargo bench -p scatterhoard-writes --features postgres,sqlite --bench rows`. It starts a PostgreSQL server without
+//! `cargo bench --features long --bench rows`. It starts a PostgreSQL server without
 //! `fsync`, so it measures statements and not the disk. The rows are one batch, or 64: a queue has 64 parts.
 
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! Cost of a hit in the near cache, including the freshness check, compared with `get` of the underlying
 //! caches; and their hit ratios.
 //!
-//! `cargo bench -p scatterhoard-client --bench near` prints ratios of times, times, and hit ratios. Times
+//! `cargo bench --features long --bench near` prints ratios of times, times, and hit ratios. Times
 //! with two threads are per operation of both: half of the time with one thread, if they do not slow each
 //! other down. With `HOARD_BIN` set (see `nodes/mod.rs`), hits with real nodes are measured too.
 
-#[path = "../tests/client/near/fake_level.rs"]
+#[path = "../../../client/tests/client/near/fake_level.rs"]
 mod fake_level;
 mod nodes;
 

@@ -1,7 +1,7 @@
 //! Invalidation delay: time from the acknowledgement of a write until another process invalidates its cached
 //! value, while the cluster handles other writes.
 //!
-//! `HOARD_BIN=… cargo bench -p scatterhoard-client --bench invalidation` starts three nodes (see
+//! `HOARD_BIN=… cargo bench --features long --bench invalidation` starts three nodes (see
 //! `nodes/mod.rs`). One cache reads a key until it has a cached value that may be served; another, with its
 //! own connections, writes the key. Measured is the time from the answer to the writer until the invalidation
 //! of the cached value: negative if the invalidation came first. A third client writes other keys at a fixed

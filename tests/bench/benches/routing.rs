@@ -1,6 +1,6 @@
 //! Cost of commands through [`Cluster`], compared with the underlying crate.
 //!
-//! `HOARD_BIN=… cargo bench -p scatterhoard-client --bench routing` starts three nodes (see `nodes/mod.rs`),
+//! `HOARD_BIN=… cargo bench --features long --bench routing` starts three nodes (see `nodes/mod.rs`),
 //! and lets the candidates read from them in turn. It prints medians of the turns: CPU time of this process
 //! per GET, GETs per second, and both as ratios to the baseline, turn by turn.
 //!

@@ -30,7 +30,7 @@ impl Nodes {
     pub(crate) fn start() -> Option<Self> {
         let hoard = env::var_os("HOARD_BIN")?;
         let port = env::var("HOARD_PORT").ok().map_or(PORT, |it| it.parse().expect("a port"));
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/cluster");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/cluster");
         let dir =
             env::temp_dir().join(format!("hoard-benches.{:016x}", RandomState::new().hash_one(0)));
         // Before the call, so that a partial start is cleaned up too.
