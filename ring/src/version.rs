@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::{ChangeError, ClusterMap, Member, Weight};
 
 /// The last release. Nodes of earlier ones are refused, so their clusters are upgraded through it.
-pub const LAST_RELEASE: &str = "0.1.5";
+pub const LAST_RELEASE: &str = "0.1.6";
 
 /// Compares a release, such as `0.1.10`, with [`LAST_RELEASE`]. `None` if it is no sequence of numbers.
 #[must_use]
@@ -38,8 +38,8 @@ impl ClusterVersion {
     /// The lowest version at which this release runs: the first one with data folders.
     pub const OLDEST: Self = Self(2);
 
-    /// The highest version of this release. Versions 1 to 6 are released and final, so a new [`Feature`] belongs to this one.
-    pub const LATEST: Self = Self(7);
+    /// The highest version of this release. Versions 1 to 7 are released and final, so a new [`Feature`] belongs to this one.
+    pub const LATEST: Self = Self(8);
 
     /// The version with this number.
     #[must_use]

@@ -34,7 +34,7 @@ fn help_and_version_are_printed() {
     assert_eq!(code, Some(0));
     let details = version.strip_prefix(hoard(&["--version"], &[]).1.trim_end()).unwrap();
     assert!(details.starts_with(" (commit "), "{version}");
-    assert!(details.ends_with(", cluster versions 2 to 7)\n"), "{version}");
+    assert!(details.ends_with(", cluster versions 2 to 8)\n"), "{version}");
     assert_eq!(
         hoard(&["version", "--redis"], &[]).1,
         format!("Redis server v=7.4.2 compatible: {version}")
@@ -206,7 +206,7 @@ fn a_node_before_0_1_5_gets_an_error_and_no_change() {
         ("0.1.2", "compression"),
         ("0.1.4", "persistence always"),
         ("0.1.4", "recover"),
-        ("0.1.4", "upgrade"),
+        ("0.1.5", "upgrade"),
     ] {
         let site = TcpListener::bind("127.0.0.1:0").unwrap();
         let command = Command::new(hoard_path())
@@ -224,7 +224,7 @@ fn a_node_before_0_1_5_gets_an_error_and_no_change() {
         write!(asked, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
         let output = command.wait_with_output().unwrap();
         let error = String::from_utf8(output.stderr).unwrap();
-        let expected = format!("runs release {release}, and this command needs 0.1.5 or later");
+        let expected = format!("runs release {release}, and this command needs 0.1.6 or later");
         assert!(output.status.code() == Some(1) && error.contains(&expected), "{line}: {error}");
     }
 }

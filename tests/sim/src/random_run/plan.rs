@@ -232,8 +232,9 @@ fn draw_config(settings: &mut Settings, nodes_count: usize, load: Load) -> Confi
     // With a higher minimum, the cluster would accept no write.
     let is_reached = |min| min <= replicas && usize::from(min) <= nodes_count;
     let modes = [(None, 4), (Some(Always), 2), (Some(EverySecond), 2), (Some(Snapshot), 1)];
-    // Only old data folders start at versions 2 to 5, and running clusters at that of the last release.
-    let versions = [(2, 1), (3, 1), (4, 1), (5, 1), (6, 3), (ClusterVersion::LATEST.number(), 9)];
+    // Only old data folders start at versions 2 to 6, and running clusters at that of the last release.
+    let latest = ClusterVersion::LATEST.number();
+    let versions = [(2, 1), (3, 1), (4, 1), (5, 1), (6, 1), (7, 2), (latest, 9)];
     let partitions = [(Config::PARTITIONS_AUTO, 2), (1, 1), (2, 1), (3, 1)];
     let orders = [(AnyKeyOrder::Auto, 4), (AnyKeyOrder::Partition, 1), (AnyKeyOrder::Strict, 1)];
     let events = if settings.one_in("notifications", 6) { "KEA" } else { "" };

@@ -183,7 +183,7 @@ fn an_old_node_that_was_removed_serves_nothing_when_it_returns() {
 
 #[test]
 fn an_old_node_that_has_missed_a_recovery_and_the_upgrade_is_no_fork() {
-    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::new(6)).build(8);
+    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::new(7)).build(8);
     cluster.set("k", "v").acked();
     (1..=2).for_each(|node| replace(&mut cluster, node, ClusterVersion::LATEST, None));
     cluster.install(3, ClusterVersion::LATEST, None);
