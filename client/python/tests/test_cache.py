@@ -12,7 +12,7 @@ import pytest
 from loads import HeldLoad, in_thread, near_hit, never, waiters_count
 from servers import PATIENCE, until
 
-from scatterhoard._loading import KEY_BYTES_MAX
+from scatterhoard._loading.core import KEY_BYTES_MAX
 
 NEAR = {"near_bytes": 1 << 20}
 
@@ -243,7 +243,7 @@ def test_a_loader_that_asks_for_its_own_key_does_not_wait(connect, node):
 
 
 def test_a_loader_that_always_asks_for_its_own_key_is_an_error(connect, monkeypatch):
-    monkeypatch.setattr("scatterhoard._loading.NESTED_LOADS_MAX", 2)
+    monkeypatch.setattr("scatterhoard._loading.core.NESTED_LOADS_MAX", 2)
     cache = connect()
 
     def load():

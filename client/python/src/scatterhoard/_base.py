@@ -15,8 +15,8 @@ from ._connection.memory import NearMemory
 from ._functions import FunctionKeys, FunctionNames, return_type
 from ._interruption import raise_interruption
 from ._keys import Key, encode_key
-from ._loading import KEY_BYTES_MAX, Core
 from ._loading.background import Caller, KeyedCall
+from ._loading.core import KEY_BYTES_MAX, Core
 from ._loading.deadlock import outer_loads
 from ._loading.process import Encoded, Process
 from ._loading.refresh import FRESHNESS_EXTRA_SECONDS, Refresh, Registration, Witness

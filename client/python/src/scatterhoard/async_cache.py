@@ -11,7 +11,7 @@ from ._base import BaseCache, Batch, Decoration, FunctionTags, K, V, decorate_no
 from ._codec import Codec, CodecName, CustomCodec, ordered
 from ._functions import CachedFunction, Order
 from ._keys import Key, encode_key
-from ._loading import Core
+from ._loading.core import Core
 from ._loading.refresh import Refresh
 from ._loading.verify import chance
 from ._runtime.tasks import Tasks, run

@@ -38,8 +38,8 @@ from ._django.writes import Writes as Writes
 from ._glob import escape
 from ._interruption import interruption
 from ._keys import encode_key
-from ._loading import Core
 from ._loading.background import observe_transactions
+from ._loading.core import Core
 from ._loading.verify import chance
 from ._resp import Command, Reply
 from ._runtime.threads import caller, run

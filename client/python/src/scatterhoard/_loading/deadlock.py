@@ -35,7 +35,7 @@ _tables: set["weakref.ref[FlightTable]"] = set()
 
 
 class Flight:
-    """The lookup and the load of a key, for all its callers. See `_loading`."""
+    """The lookup and the load of a key, for all its callers. See `_loading.core`."""
 
     __slots__ = (
         "deadline",
