@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Installs the tools of scripts/test, scripts/package and scripts/release. These define `root` and `die`.
+# Installs the tools of scripts/test, its runners, scripts/package and scripts/release. These define `root` and `die`.
 
 # Programs that are not installed on the machine, such as Helm, compilers, and subcommands of cargo.
 tools=$(realpath -m -- "${CARGO_TARGET_DIR:-${root:?}/target}/tools")
