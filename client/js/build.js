@@ -1,4 +1,5 @@
-// Checks the types, and compiles the package twice: Jest needs CommonJS, and ESM bundles cannot `require` Node's modules.
+// Checks the types, and compiles the package twice. Node.js can `require` an ES module, but Jest 30 can only with
+// --experimental-vm-modules, so it needs CommonJS. Bundles in ESM need ESM: they cannot `require` Node's modules.
 import { execFileSync } from "node:child_process";
 import { rmSync, writeFileSync } from "node:fs";
 
