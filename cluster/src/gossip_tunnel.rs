@@ -38,8 +38,6 @@ pub struct TunnelConfig {
     pub kind: u8,
     /// Returns the member with this peer address.
     pub member_at: Box<dyn Fn(SocketAddr) -> Option<Target> + Send + Sync>,
-    /// Returns true if all members accept these messages.
-    pub is_allowed: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// A datagram from the tunnel.
@@ -104,7 +102,7 @@ impl Tunnel {
 
     /// Repeats the first datagram of an exchange over the peer connection, if UDP seems to fail.
     pub(crate) fn start_exchange(&mut self, to: SocketAddr, datagram: &[u8]) {
-        let Some(TunnelConfig { peers, kind, member_at, is_allowed }) = &self.config else {
+        let Some(TunnelConfig { peers, kind, member_at }) = &self.config else {
             return;
         };
         let Some(target) = member_at(to).filter(|it| peers.is_answering(it.node)) else {
@@ -112,7 +110,7 @@ impl Tunnel {
             return;
         };
         let now = Instant::now();
-        if self.losses.lock().record_start(to, now) && is_allowed() {
+        if self.losses.lock().record_start(to, now) {
             let (body, by) = (Bytes::copy_from_slice(datagram), now + EXCHANGE_TIMEOUT);
             let call = peers.call(target, ConnectionClass::Control, *kind, body, by);
             self.responses.spawn(async move {

@@ -91,7 +91,7 @@ pub struct MemoryAdvert {
     pub saved_bytes: u64,
     /// The part of `used_bytes` in protected databases, rounded down.
     pub protected_bytes: u64,
-    /// The number of its eviction policy. `None` before cluster version 5.
+    /// The number of its eviction policy. `None`: not known.
     pub policy: Option<u8>,
 }
 

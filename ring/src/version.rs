@@ -61,6 +61,8 @@ impl fmt::Display for ClusterVersion {
 }
 
 /// Something that a cluster of the [oldest](ClusterVersion::OLDEST) version lacks.
+///
+/// A feature that changes no stored bytes is needed only while the [last release](LAST_RELEASE) lacks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
     /// Replicas that retire for a recovery, files that are marked as final, and failed disks in gossip.
@@ -73,21 +75,12 @@ pub enum Feature {
     Excerpts,
     /// Followers report that their disks are busy or congested.
     DiskLoad,
-    /// Forwarded commands with keys in several slots of one partition or without keys, and the marker `HOARD.DEFER`.
-    ///
-    /// Without it, a node forwards a command of the sharded database with the keys of only one slot, adds no `DBSIZE`,
-    /// `RANDOMKEY` or `TIME` to a run, and ends a batch between a message and a script or transaction.
-    WholeRuns,
     /// The steps of `INCREX`, `XDELEX`, `XACKDEL` and `BF.INSERT`, and of trimming with `DELREF` or `ACKED`.
     LaterWrites,
     /// The master in the cluster map.
     OneMaster,
-    /// Faults of links in gossip, and gossip over peer connections.
-    Links,
     /// Changes of the number of replicas and of its minimum.
     ReplicaChanges,
-    /// Cursors of `SCAN` below 2^53.
-    ShortCursors,
     /// Requests and transactions that only their bytes limit.
     ManyArguments,
     /// The settings of the databases in the cluster map.
@@ -96,48 +89,22 @@ pub enum Feature {
     LetterBudget,
     /// The generations of the controller in the cluster map, their exchange, and clean stops in data folders.
     Ancestry,
-    /// Messages of pub/sub that a third node passes on.
-    RelayedMessages,
-    /// Requests that set the eviction policy of another member.
-    SharedPolicy,
     /// Steps that trim a stream in blocks which also end by their size.
     SizedBlocks,
-    /// Hits and misses in the responses to forwarded commands.
-    ForwardedHits,
-    /// Requests for the number of followers that have a log, for `WAIT`.
-    FollowerCounts,
     /// Steps of queues for senders, updates and initial values, and the read of a bucket's newest time.
     RowWrites,
     /// The sources of partitions in the cluster map, and the deletion of files that were set aside needlessly.
     Sources,
     /// The comparison of two nodes' `--join`, and its note in a data folder.
     JoinLists,
-    /// Requests for a sync and the free space, before surplus replicas are dropped.
-    DiskProbes,
     /// Steps of `XREADGROUP` with `CLAIM`.
     ClaimingReads,
-    /// The times of slow commands in the responses to forwarded ones.
-    CommandTimes,
-    /// Requests for a sample of a partition's keys.
-    KeySamples,
     /// Steps with the last uses of keys.
     LoggedUses,
-    /// Requests of an export for the data file of a partition.
-    ExportCopies,
-    /// Followers report the written end of their files, for which commits wait in the mode `everysec`.
-    WrittenEnds,
     /// Entries that set the time of a partition back.
     StepBack,
-    /// Requests that set the `requirepass` of another member.
-    SharedPassword,
-    /// Requests that pause the clients of another member.
-    SharedPause,
-    /// Requests for all figures of a partition in `INFO keyspace`.
-    DatabaseSizes,
     /// Steps of queues that record the forms of keys.
     KeyForms,
-    /// Positions in the responses to forwarded commands, and reports of hits in any database.
-    ReplicaReads,
 }
 
 impl Feature {
@@ -145,40 +112,23 @@ impl Feature {
     #[must_use]
     pub const fn version(self) -> ClusterVersion {
         match self {
-            Self::RecoveryRecords | Self::DatabaseSettings => ClusterVersion(4),
             Self::Retiring
             | Self::TimeReset
-            | Self::WholeRuns
             | Self::LaterWrites
             | Self::Excerpts
             | Self::OneMaster
             | Self::ReplicaChanges => ClusterVersion(3),
-            Self::DiskLoad | Self::Links | Self::ShortCursors | Self::ManyArguments => {
-                ClusterVersion(4)
+            Self::RecoveryRecords
+            | Self::DatabaseSettings
+            | Self::DiskLoad
+            | Self::ManyArguments => ClusterVersion(4),
+            Self::LetterBudget | Self::Ancestry | Self::RowWrites | Self::SizedBlocks => {
+                ClusterVersion(5)
             }
-            Self::LetterBudget
-            | Self::Ancestry
-            | Self::RelayedMessages
-            | Self::SharedPolicy
-            | Self::ForwardedHits
-            | Self::FollowerCounts
-            | Self::RowWrites
-            | Self::SizedBlocks => ClusterVersion(5),
-            Self::Sources
-            | Self::JoinLists
-            | Self::DiskProbes
-            | Self::ClaimingReads
-            | Self::CommandTimes
-            | Self::KeySamples
-            | Self::LoggedUses => ClusterVersion(6),
-            Self::WrittenEnds
-            | Self::ExportCopies
-            | Self::SharedPassword
-            | Self::SharedPause
-            | Self::DatabaseSizes
-            | Self::KeyForms
-            | Self::ReplicaReads
-            | Self::StepBack => ClusterVersion(7),
+            Self::Sources | Self::JoinLists | Self::ClaimingReads | Self::LoggedUses => {
+                ClusterVersion(6)
+            }
+            Self::KeyForms | Self::StepBack => ClusterVersion(7),
         }
     }
 
@@ -187,39 +137,23 @@ impl Feature {
     pub const fn name(self) -> &'static str {
         match self {
             Self::ManyArguments => "a request with over 1048576 arguments",
-            Self::ShortCursors => "a short cursor",
             Self::LaterWrites => "INCREX, XDELEX, XACKDEL, DELREF, ACKED or BF.INSERT",
             Self::DiskLoad => "the load of a follower's disk",
             Self::Excerpts => "a moved key in a snapshot",
             Self::RecoveryRecords => "lost-majority",
             Self::DatabaseSettings => "a setting of the databases",
             Self::Retiring => "a recovery with live replicas",
-            Self::WholeRuns => "a forwarded command for a whole partition",
             Self::LetterBudget => "a separate limit for dead letters",
             Self::Ancestry => "the history of a cluster",
-            Self::RelayedMessages => "a message through a third node",
-            Self::SharedPolicy => "a policy for all members",
             Self::SizedBlocks => "trimming in blocks of limited size",
-            Self::ForwardedHits => "the hits of forwarded reads",
-            Self::DiskProbes => "a probe of a disk",
             Self::ClaimingReads => "XREADGROUP with CLAIM",
-            Self::CommandTimes => "the time of a forwarded command",
-            Self::KeySamples => "a sample of keys",
-            Self::ExportCopies => "an export of one instant",
             Self::StepBack => "a step back of the time",
             Self::LoggedUses => "the last uses of keys",
-            Self::WrittenEnds => "the written end of a follower's file",
-            Self::SharedPassword => "a password for all members",
-            Self::SharedPause => "a pause of all members",
-            Self::DatabaseSizes => "the deadlines of a database",
-            Self::FollowerCounts => "a wait for followers",
             Self::RowWrites => "HOARD.WRITE, or a pending update or initial value",
-            Self::ReplicaReads => "a read from a follower",
             Self::KeyForms => "the form of a row's key",
             Self::Sources => "the source of a recovery",
             Self::JoinLists => "a comparison of --join",
             Self::OneMaster => "one master",
-            Self::Links => "a report about links",
             Self::TimeReset => "a step back of the time",
             Self::ReplicaChanges => "a change of the number of replicas",
         }

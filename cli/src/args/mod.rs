@@ -99,8 +99,8 @@ pub(crate) enum Command {
     /// The hottest keys are those that the commands of all clients name most often during --watch. That uses MONITOR, which
     /// slows the nodes down meanwhile, and ends early, with a warning, after 500,000 commands or 256 MiB of them.
     ///
-    /// It needs cluster version 6 (`hoard upgrade`). --password is that of a user, not the admin token. A restricted user
-    /// needs `%R~* +hoard.sample +hoard.topkeys +monitor +select`.
+    /// --password is that of a user, not the admin token. A restricted user needs
+    /// `%R~* +hoard.sample +hoard.topkeys +monitor +select`.
     Keys(KeysArgs),
     /// Measure throughput and latency of any Redis server or cluster; writes keys
     ///

@@ -142,12 +142,7 @@ async fn a_copy_with_another_cluster_name_is_not_seen() {
             CancellationToken::new(),
         );
         peers.set_cluster_name(name);
-        let tunnel = TunnelConfig {
-            peers,
-            kind: 1,
-            member_at: Box::new(|_| None),
-            is_allowed: Box::new(|| false),
-        };
+        let tunnel = TunnelConfig { peers, kind: 1, member_at: Box::new(|_| None) };
         Gossip::start_with_tunnel(Arc::new(SystemNet), config, meta(name), Some(tunnel))
             .await
             .unwrap()

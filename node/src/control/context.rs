@@ -92,10 +92,8 @@ impl ControlContext {
             generation: it.group.spec().generation,
             term: it.group.leadership().borrow().term,
         };
-        let links =
-            self.shared.allows(Feature::Links).then(|| self.observation.links.lock().clone());
-        let policy = shared_policy::number_of(self.shared.settings.policy());
-        let policy = self.shared.allows(Feature::SharedPolicy).then_some(policy);
+        let links = self.observation.links.lock().clone();
+        let policy = Some(shared_policy::number_of(self.shared.settings.policy()));
         NodeMeta {
             name: self.shared.name.clone(),
             zone: self.shared.config.zone.clone(),
@@ -114,7 +112,7 @@ impl ControlContext {
             has_failed_disk: self.shared.allows(Feature::Retiring)
                 && persistence::has_failed_disk(&self.partitions),
             disk_room_bytes: persistence::disk_room_bytes(&self.partitions),
-            links: links.unwrap_or_default(),
+            links,
         }
     }
 }

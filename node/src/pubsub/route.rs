@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use scatterhoard_cluster::{Caller, ConnectionClass, RpcError, Target};
-use scatterhoard_ring::{ClusterMap, Feature, NodeId};
+use scatterhoard_ring::{ClusterMap, NodeId};
 use scatterhoard_wire::field::Field;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -49,9 +49,6 @@ impl PubSub {
         map: &ClusterMap,
         runs_out_of_reach: impl Fn(NodeId) -> bool,
     ) {
-        if !map.versions.allows(Feature::RelayedMessages) {
-            return;
-        }
         for &node in map.members.keys() {
             let is_cut = runs_out_of_reach(node);
             let broker = &mut *self.broker.lock();

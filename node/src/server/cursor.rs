@@ -8,13 +8,9 @@
 //! The hash is that of the slots which the node led at the start, and 0 on the any-key port. The number 0 is the start and the
 //! end.
 //!
-//! No node may misread a cursor, or a scan would miss keys. So both forms are always accepted, and short ones are issued only
-//! with [`Feature::ShortCursors`]. A slot with over 2^22 buckets, or 200 million keys, still needs long ones.
+//! Only a slot with over 2^22 buckets, or 200 million keys, needs long cursors.
 
-use scatterhoard_ring::Feature;
 use scatterhoard_store::Cursor;
-
-use crate::shared::Shared;
 
 /// Bits of a [`Cursor`].
 const POSITION_BITS: u32 = 62;
@@ -22,19 +18,6 @@ const POSITION_BITS: u32 = 62;
 /// Low bits of a position that each form omits.
 const SHORT_OMITTED_BITS: u32 = 26;
 const LONG_OMITTED_BITS: u32 = 16;
-
-/// The form of new cursors.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CursorForm {
-    Long,
-    Short,
-}
-
-impl CursorForm {
-    pub(super) fn of(shared: &Shared) -> Self {
-        if shared.allows(Feature::ShortCursors) { Self::Short } else { Self::Long }
-    }
-}
 
 /// Cursor of a scan on the cluster port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +27,8 @@ pub(super) struct MarkedCursor {
 }
 
 impl MarkedCursor {
-    pub(super) fn number(self, form: CursorForm) -> u64 {
-        self.short_number(form).unwrap_or_else(|| self.pack(LONG_OMITTED_BITS))
+    pub(super) fn number(self) -> u64 {
+        self.short_number().unwrap_or_else(|| self.pack(LONG_OMITTED_BITS))
     }
 
     /// `None`: not a cursor from the cluster port.
@@ -53,12 +36,12 @@ impl MarkedCursor {
         Self::parse_short(number).or_else(|| Self::unpack(number, LONG_OMITTED_BITS))
     }
 
-    fn short_number(self, form: CursorForm) -> Option<u64> {
+    fn short_number(self) -> Option<u64> {
         if self.position == Cursor::START {
             return Some(0);
         }
         let fits = self.position.number().trailing_zeros() >= SHORT_OMITTED_BITS;
-        (form == CursorForm::Short && fits).then(|| self.pack(SHORT_OMITTED_BITS) << 1 | 1)
+        fits.then(|| self.pack(SHORT_OMITTED_BITS) << 1 | 1)
     }
 
     fn parse_short(number: u64) -> Option<Self> {
@@ -79,8 +62,8 @@ impl MarkedCursor {
 }
 
 /// The cursor of a scan of a whole database.
-pub(super) fn cursor_number(position: Cursor, form: CursorForm) -> u64 {
-    MarkedCursor { slots_hash: 0, position }.short_number(form).unwrap_or(position.number())
+pub(super) fn cursor_number(position: Cursor) -> u64 {
+    MarkedCursor { slots_hash: 0, position }.short_number().unwrap_or(position.number())
 }
 
 /// The position of a scan of a whole database.
@@ -97,7 +80,6 @@ pub(super) fn parse_cursor(number: u64) -> Cursor {
 
 #[cfg(test)]
 mod tests {
-    use super::CursorForm::{Long, Short};
     use super::*;
 
     #[test]
@@ -105,11 +87,11 @@ mod tests {
         for slot in [0, 1, 31, 32, 16_383_u64] {
             for place in [1 << 17, 1 << 25, 1 << 26, 1 << 47, 0x3f_ffff << 26] {
                 let position = Cursor::new(slot << 48 | place);
-                for (form, slots_hash) in [(Long, 0), (Long, 0xffff), (Short, 0), (Short, 0xffff)] {
+                for slots_hash in [0, 0xffff] {
                     let marked = MarkedCursor { slots_hash, position };
-                    assert_eq!(MarkedCursor::parse(marked.number(form)), Some(marked));
-                    assert_eq!(parse_cursor(cursor_number(position, form)), position);
-                    assert!(marked.number(Short) < 1 << 53 || place < 1 << 26);
+                    assert_eq!(MarkedCursor::parse(marked.number()), Some(marked));
+                    assert_eq!(parse_cursor(cursor_number(position)), position);
+                    assert!(marked.number() < 1 << 53 || place < 1 << 26);
                 }
             }
         }
@@ -117,15 +99,16 @@ mod tests {
     }
 
     #[test]
-    fn long_cursors_are_those_of_earlier_releases() {
-        let position = Cursor::new(0x3fff_8000_0000_0000);
-        assert_eq!(cursor_number(position, Long), 0x3fff_8000_0000_0000);
-        assert_eq!(MarkedCursor { slots_hash: 4, position }.number(Long), 0x1_3fff_8000_0000);
+    fn a_long_cursor_survives_the_rounding_of_javascript() {
+        let position = Cursor::new(0x3fff_8000_0002_0000);
+        let number = cursor_number(position);
+        assert_eq!(number, position.number());
+        assert_eq!(parse_cursor((number as f64).to_string().parse().unwrap()), position);
     }
 
     #[test]
     fn a_cursor_of_the_cluster_port_starts_over_on_the_any_key_port() {
         let marked = MarkedCursor { slots_hash: 4, position: Cursor::new(7 << 48) };
-        assert_eq!(parse_cursor(marked.number(Short)), Cursor::START);
+        assert_eq!(parse_cursor(marked.number()), Cursor::START);
     }
 }

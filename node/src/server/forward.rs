@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use scatterhoard_near::{Position, ProofTicket};
 use scatterhoard_resp::Protocol;
-use scatterhoard_ring::{Database, Feature, NodeId, PartitionId};
+use scatterhoard_ring::{Database, NodeId, PartitionId};
 use scatterhoard_store::RequestId;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -145,7 +145,6 @@ fn start(
         false => ResponseDeadline::At(deadline),
     };
     let ticket = core.invalidation.replica_reads.begin(database);
-    let ticket = ticket.filter(|_| core.shared.allows(Feature::ReplicaReads));
     let kind = ForwardKind { senders, wants_positions: ticket.is_some() };
     let count = commands.len();
     let outgoing = Outgoing { node, database, protocol, kind, count, commands: &requests };

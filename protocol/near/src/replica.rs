@@ -80,8 +80,6 @@ pub struct Follower {
 /// The reason why a read goes to the leader, although its client accepts a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Forwarded {
-    /// A member runs an earlier release.
-    Version,
     /// Only leaders execute this command, or it takes long.
     Command,
     /// An earlier command of the pipeline was forwarded to the same partition.
@@ -100,8 +98,7 @@ pub enum Forwarded {
 
 impl Forwarded {
     /// All reasons, in the order of their declaration.
-    pub const ALL: [Self; 8] = [
-        Self::Version,
+    pub const ALL: [Self; 7] = [
         Self::Command,
         Self::Pipeline,
         Self::NoReplica,
@@ -115,7 +112,6 @@ impl Forwarded {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::Version => "version",
             Self::Command => "command",
             Self::Pipeline => "pipeline",
             Self::NoReplica => "no_replica",

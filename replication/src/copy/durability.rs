@@ -77,7 +77,7 @@ pub(crate) enum Stage {
 pub(crate) struct DiskReport {
     /// The end of the log in a complete and synced file.
     pub(crate) synced: Option<LogPosition>,
-    /// The same without a sync. Sent from cluster version 7 on.
+    /// The same without a sync.
     pub(crate) written: Option<LogPosition>,
     /// That file gets the later entries.
     pub(crate) is_appending: bool,
@@ -209,8 +209,6 @@ pub(super) struct State {
     pub(super) pressure: BackPressure,
     /// True if the cluster version has the flags for back pressure in reports.
     pub(super) reports_load: bool,
-    /// True if it has the written end in reports.
-    pub(super) reports_written: bool,
     /// True if this node is the only member of its cluster.
     pub(super) is_alone: bool,
 }
@@ -220,9 +218,7 @@ impl State {
     pub(super) fn required_stage(&self) -> Option<Stage> {
         match self.persistence.enforced {
             PersistenceMode::Always => Some(Stage::Synced),
-            PersistenceMode::EverySecond if self.reports_written || self.is_alone => {
-                Some(Stage::Written)
-            }
+            PersistenceMode::EverySecond => Some(Stage::Written),
             _ => None,
         }
     }
@@ -271,11 +267,10 @@ impl Durability {
     /// The report in a response to an append.
     pub(crate) fn report_to_leader(&self, is_congested: bool) -> DiskReport {
         let own = self.report();
-        let State { reports_load, reports_written, .. } = *self.state.lock();
+        let reports_load = self.state.lock().reports_load;
         DiskReport {
             is_congested: is_congested && reports_load,
             is_busy: own.is_busy && reports_load,
-            written: own.written.filter(|_| reports_written),
             ..own
         }
     }

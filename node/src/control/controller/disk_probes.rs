@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use scatterhoard_ring::{
-    ClusterMap, Feature, MapChange, Member, NodeId, Observed, ProbedDisk, surplus_holders,
+    ClusterMap, MapChange, Member, NodeId, Observed, ProbedDisk, surplus_holders,
 };
 use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ const AGE_MAX: Duration = Duration::from_secs(3);
 
 requests! { ProbeDisk on Control: ProbeRequest as Empty => ProbeResponse as Bincode; }
 
-/// Requests a write and a sync. Needs [`Feature::DiskProbes`], and is refused if they fail.
+/// Requests a write and a sync. It is refused if they fail.
 #[derive(Default)]
 pub(crate) struct ProbeRequest;
 
@@ -73,7 +73,6 @@ impl DiskProbes {
     ) -> bool {
         let holders = surplus_holders(map, change).unwrap_or_default();
         let is_needed = map.persistence.is_on()
-            && map.versions.allows(Feature::DiskProbes)
             && holders.iter().any(|it| !observed.probed_disks.contains_key(it));
         if is_needed && self.running.is_none() {
             let (sender, receiver) = oneshot::channel();

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use scatterhoard_cluster::{Caller, GossipConfig, LinkFault, TunnelConfig};
-use scatterhoard_ring::{ClusterMap, Feature, GroupId, MemberState, NodeId};
+use scatterhoard_ring::{ClusterMap, GroupId, MemberState, NodeId};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -67,8 +67,7 @@ pub(crate) fn stranded_members(
     map: &ClusterMap,
 ) -> BTreeMap<NodeId, NodeId> {
     let graph = graph(core, map);
-    // Without reports, each node would assume that the others reach all leaders.
-    if graph.is_complete() || !map.versions.allows(Feature::Links) {
+    if graph.is_complete() {
         return BTreeMap::new();
     }
     let routes = core.partitions.routing.load();
@@ -143,7 +142,7 @@ fn observe(
 
 /// The tunnel for the gossip of this node.
 pub(crate) fn tunnel(shared: &Shared) -> TunnelConfig {
-    let [members, versions] = [(); 2].map(|()| shared.cluster_map.clone());
+    let members = shared.cluster_map.clone();
     TunnelConfig {
         peers: shared.peers.clone(),
         kind: RequestKind::Gossip.number(),
@@ -151,9 +150,6 @@ pub(crate) fn tunnel(shared: &Shared) -> TunnelConfig {
             let map = members.newest()?;
             let at_address = map.members.values().filter(|it| it.endpoints.peer == addr);
             at_address.max_by_key(|it| it.admitted).map(member_target)
-        }),
-        is_allowed: Box::new(move || {
-            versions.newest().is_some_and(|map| map.versions.allows(Feature::Links))
         }),
     }
 }

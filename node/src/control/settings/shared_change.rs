@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use scatterhoard_ring::{Feature, Member, NodeId};
+use scatterhoard_ring::{Member, NodeId};
 use scatterhoard_wire::Versioned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -37,8 +37,6 @@ const GOSSIP_DELAY_MAX: Duration = Duration::from_secs(2);
 pub(crate) trait SharedValue: Copy + Send + Sync + 'static {
     /// The name of the setting, for the log.
     const NAME: &str;
-    /// Without it, a change concerns only one member.
-    const FEATURE: Feature;
 
     fn changes(core: &ControlContext) -> &Changes;
 
@@ -87,7 +85,7 @@ pub(crate) fn set_here(core: &ControlContext, value: impl SharedValue) {
     begin_change(core, value, None);
 }
 
-/// Returns false if this node is not admitted soon. Until then, it knows neither the members nor the cluster version.
+/// Returns false if this node is not admitted soon. Until then, it does not know the members.
 pub(crate) async fn wait_for_admission(core: &ControlContext) -> bool {
     let deadline = Instant::now() + ADMISSION_TIMEOUT;
     while !core.shared.is_admitted() && Instant::now() < deadline {
@@ -96,8 +94,7 @@ pub(crate) async fn wait_for_admission(core: &ControlContext) -> bool {
     core.shared.is_admitted()
 }
 
-/// Sets the value of all members, if the cluster version allows that. Returns those that have not answered in time; they get it
-/// later.
+/// Sets the value of all members. Returns those that have not answered in time; they get it later.
 pub(crate) async fn set_everywhere<V>(core: &Arc<ControlContext>, value: V) -> Vec<Member>
 where
     V: SharedValue,
@@ -105,13 +102,6 @@ where
 {
     let mut request = begin_change(core, value, None);
     let mut others = metadata::other_members(core);
-    if !core.shared.allows(V::FEATURE) {
-        if !others.is_empty() {
-            let version = V::FEATURE.version();
-            warn!("before cluster version {version}, set {} at each member", V::NAME);
-        }
-        return Vec::new();
-    }
     *V::changes(core).shared_at.lock() = Some(Instant::now());
     let mut stamps = send(core, &others, request).await;
     let highest = stamps.iter().flatten().max().copied();

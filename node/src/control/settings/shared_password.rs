@@ -1,7 +1,6 @@
 //! `requirepass` as a [shared change](super::shared_change). Each node serves all keys, so the password of one protects nothing.
 
 use scatterhoard_command::acl::PasswordHash;
-use scatterhoard_ring::Feature;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
@@ -27,7 +26,6 @@ impl Requirepass {
 
 impl SharedValue for Requirepass {
     const NAME: &str = "requirepass";
-    const FEATURE: Feature = Feature::SharedPassword;
 
     fn changes(core: &ControlContext) -> &Changes {
         &core.settings.password_changes

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use scatterhoard_ring::Feature;
 use scatterhoard_store::Policy;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -53,7 +52,6 @@ impl PolicyNumber {
 
 impl SharedValue for PolicyNumber {
     const NAME: &str = "maxmemory-policy";
-    const FEATURE: Feature = Feature::SharedPolicy;
 
     fn changes(core: &ControlContext) -> &Changes {
         &core.settings.policy_changes

@@ -34,7 +34,7 @@ layout! {
         pub(super) keys: Vec<Bytes> as Rest<Plain, KEYS_COUNT_MAX>,
     }
 
-    /// A [report](LoadRequest::report) for an unsharded database. It needs cluster version 7.
+    /// A [report](LoadRequest::report) for an unsharded database.
     pub(crate) struct HitReport (version VERSION) {
         pub(super) database: Database,
         pub(super) load: LoadRequest,

@@ -58,11 +58,11 @@ layout! {
         Zero = 7,
         Error { kind: ErrorKind } = 8,
         Redirect { slot: Slot } = 9,
-        /// No outcome: the sum of all commands, after the last reply. It needs cluster version 5.
+        /// No outcome: the sum of all commands, after the last reply.
         Lookups { hits: u64, misses: u64 } = 10,
-        /// No outcome: a [`CommandTime`] of the reply before it. It needs cluster version 6.
+        /// No outcome: a [`CommandTime`] of the reply before it.
         Time { command: Option<u32> as Optional, usec: u64 } = 11,
-        /// No outcome: the state of a partition after all commands. It needs cluster version 7.
+        /// No outcome: the state of a partition after all commands.
         Position { partition: PartitionId, position: Position as Foreign } = 12,
     }
 

@@ -30,18 +30,10 @@ pub(crate) struct ClientsRequest {
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum Action {
-    List {
-        after_id: u64,
-    },
+    List { after_id: u64 },
     Kill,
-    Unblock {
-        with_error: bool,
-    },
-    /// Needs cluster version 7, like `Unpause`.
-    Pause {
-        timeout_ms: u64,
-        only_writes: bool,
-    },
+    Unblock { with_error: bool },
+    Pause { timeout_ms: u64, only_writes: bool },
     Unpause,
 }
 

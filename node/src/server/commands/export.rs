@@ -1,7 +1,6 @@
 //! Export of keys and functions as an RDB file, for `SYNC` and `HOARD.EXPORT`.
 //!
-//! A task [copies] one partition after the other, each at one instant, and waits for its reader. While a member may be
-//! too old to send such copies, it reads the keys page by page from their leaders instead, in the order of a scan.
+//! A task [copies] one partition after the other, each at one instant, and waits for its reader.
 //!
 //! A survey of all keys comes first: the version is at the start of a file, and `SYNC` has no errors after its first byte.
 //! After a later failure, the connection of `SYNC` is closed without the end mark.
@@ -21,7 +20,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use scatterhoard_command::{ExportContent, ExportOptions};
 use scatterhoard_replication::copy::Interrupted;
-use scatterhoard_ring::{ClusterMap, Database, Feature, GroupId, SlotRange};
+use scatterhoard_ring::{ClusterMap, Database, GroupId, SlotRange};
 use scatterhoard_store::Cursor;
 use scatterhoard_store::dump::export::{RdbVersion, Trailer, database_header, file_header};
 use tokio::sync::{Semaphore, mpsc};
@@ -77,7 +76,7 @@ pub(crate) enum ExportError {
     Unsupported(String),
     #[error("the export found no leader for {0}; see `hoard status`, and try again")]
     NoLeader(String),
-    #[error("the export lost a leader in the middle of a large value; try again")]
+    #[error("the survey of the keys has made no progress; try again")]
     Interrupted,
     #[error(
         "the copy of a partition was interrupted several times; the log of its leader has the reason"
@@ -175,14 +174,12 @@ impl Writer {
                 cursor: Cursor::at_slot(slots.first()).number(),
                 last: slots.last(),
                 version: version.number(),
-                purpose: Purpose::Scan,
+                purpose: Purpose::Survey,
             };
         let mut version = self.options.version.unwrap_or(RdbVersion::Redis7_0);
         let mut has_streams = false;
         for &range in &ranges {
-            has_streams |= self
-                .read_range(PageRequest { purpose: Purpose::Survey, ..first_page(range, version) })
-                .await?;
+            has_streams |= self.survey(first_page(range, version)).await?;
         }
         if self.options.version.is_none() && !has_streams && libraries.is_empty() {
             version = RdbVersion::Redis5;
@@ -193,25 +190,21 @@ impl Writer {
             let number = self.core.shared.database_number(origin, of_database[0].0);
             self.send_bytes(database_header(number).into()).await?;
             for &range in of_database {
-                let page = first_page(range, version);
-                match map.versions.allows(Feature::ExportCopies) {
-                    true => self.copy_range(page, version).await?,
-                    false => self.read_range(page).await.map(drop)?,
-                }
+                self.copy_range(first_page(range, version), version).await?;
             }
         }
         let bytes = Bytes::copy_from_slice(&self.trailer.clone().finish());
         self.send(Chunk { bytes, is_last: true, ..Chunk::default() }).await
     }
 
-    /// Passes on this page and all later ones. Returns true if they have a stream.
-    async fn read_range(&mut self, mut page: PageRequest) -> Result<bool, ExportError> {
+    /// Passes on the counts of this page and all later ones. Returns true if they have a stream.
+    async fn survey(&mut self, mut page: PageRequest) -> Result<bool, ExportError> {
         let mut has_streams = false;
         loop {
-            let (bytes, end) = self.read_page(page).await?;
+            let end = self.survey_page(page).await?;
             let next = end.next;
             has_streams |= end.has_streams;
-            self.send_end(bytes, end, page.purpose).await?;
+            self.send_end(Bytes::new(), end, Purpose::Survey).await?;
             match next {
                 None => return Ok(has_streams),
                 Some(next) if next > page.cursor => page.cursor = next,
@@ -240,22 +233,18 @@ impl Writer {
         self.send(chunk).await
     }
 
-    /// Passes on the pieces of a page, and returns its last one. Retries unless a part of the page is in the file.
-    async fn read_page(&mut self, page: PageRequest) -> Result<(Bytes, PageEnd), ExportError> {
-        let (core, mut has_begun) = (Arc::clone(&self.core), false);
+    async fn survey_page(&mut self, page: PageRequest) -> Result<PageEnd, ExportError> {
+        let core = Arc::clone(&self.core);
         let mut search = LeaderSearch::patient(&core, Instant::now() + LEADER_TIMEOUT);
         while let Ok(destination) = search.next(page.start()).await {
             if let Some(mut reader) = PageReader::open(&core, destination, page).await {
-                while let Some(piece) = reader.next(&self.core).await {
-                    if let Some(end) = piece.end {
-                        return Ok((piece.bytes, end));
+                while let Some(piece) = reader.next(&core).await {
+                    match piece.end {
+                        Some(end) => return Ok(end),
+                        // Ends the export if its reader has gone.
+                        None => self.send(Chunk::default()).await?,
                     }
-                    has_begun |= !piece.bytes.is_empty();
-                    self.send_bytes(piece.bytes).await?;
                 }
-            }
-            if has_begun {
-                return Err(ExportError::Interrupted);
             }
         }
         Err(self.no_leader(page))

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use scatterhoard_command::{Invalidate, KeyspaceCommand};
 use scatterhoard_replication::copy::DiskProblem;
 use scatterhoard_resp::{Encoder, Protocol};
-use scatterhoard_ring::{Database, DatabaseSlot, Feature, Slot, SlotRange};
+use scatterhoard_ring::{Database, DatabaseSlot, Slot, SlotRange};
 use scatterhoard_store::{Cursor, Store, UnixMillis, ValueType};
 use tokio::time::Instant;
 
@@ -54,8 +54,6 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 enum KeyspaceRequest {
     /// Returns the number of keys.
     Count,
-    /// Returns the number of keys with a deadline. `Size` replaces it in cluster version 7.
-    CountExpiring,
     /// Returns the figures for `INFO keyspace`.
     Size,
     /// Returns one page of keys.
@@ -113,7 +111,6 @@ impl KeyspaceRequest {
     fn is_change(&self) -> bool {
         match self {
             Self::Count
-            | Self::CountExpiring
             | Self::Size
             | Self::Page { .. }
             | Self::Random { .. }
@@ -173,8 +170,6 @@ enum KeyspaceError {
     Reshaped,
     /// The partitions that this node leads have changed since the scan began.
     Moved,
-    /// Other nodes may not know the request.
-    NeedsUpgrade(Feature),
 }
 
 /// Serves the command of a client of this port, or of the HTTP interface, and appends the reply.
@@ -264,7 +259,6 @@ fn put_keyspace_error(
         | KeyspaceError::Reshaped
         | KeyspaceError::OtherLeader => (ErrorReply::ClusterDown, ErrorCode::ClusterDown),
         KeyspaceError::Moved => (ErrorReply::ScanOutdated, ErrorCode::Err),
-        KeyspaceError::NeedsUpgrade(it) => (ErrorReply::NeedsUpgrade(it), ErrorCode::Upgrade),
         KeyspaceError::TooFewReplicas => (ErrorReply::TooFewReplicas, ErrorCode::NoReplicas),
         KeyspaceError::DisksBehind => {
             (ErrorReply::Disk(DiskProblem::Behind), ErrorCode::from_text("MISCONF"))

@@ -3,10 +3,8 @@
 
 use scatterhoard_command::{ClientFilter, ClientMatch, CommandError, UnblockMode};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::Feature;
 
 use super::{ConnectionState, NextAction};
-use crate::pubsub::Scope;
 use crate::server::clients::fan_out::{self, Affected};
 use crate::server::clients::message::{Action, ClientsRequest, Condition};
 use crate::server::errors::ErrorReply;
@@ -83,10 +81,9 @@ impl ConnectionState {
 
     /// Begins or ends a pause.
     pub(super) async fn change_pause(&self, action: Action, reply: &mut Encoder<'_>) {
-        let is_shared = self.core.shared.allows(Feature::SharedPause);
-        let scope = if is_shared { self.scope() } else { Scope::Node };
         let request = ClientsRequest { action, conditions: Vec::new() };
-        let silent = Box::pin(fan_out::apply(&self.core, scope, &request)).await.silent_members;
+        let silent =
+            Box::pin(fan_out::apply(&self.core, self.scope(), &request)).await.silent_members;
         if silent.is_empty() {
             return reply.ok();
         }

@@ -25,7 +25,6 @@ use crate::server::context::ServerContext;
 /// No request waits for a disk.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Those about disks are sent only while the cluster has a mode of persistence, so all members can read them.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum DiskRequest {
     BeginSave(SaveRequest),
@@ -33,7 +32,6 @@ pub(crate) enum DiskRequest {
     PollSave(u64),
     /// Asks who has the logs of partitions on disk, up to an index or up to their end.
     Synced(Vec<(PartitionId, Option<u64>)>),
-    /// Needs [`Feature::FollowerCounts`](scatterhoard_ring::Feature::FollowerCounts).
     Followers(FollowerWait),
 }
 

@@ -11,7 +11,6 @@ use scatterhoard_command::{
     Invalidate, KeyspaceCommand, LatencyCommand, SlowLogCommand, resolve, slow_log_words,
 };
 use scatterhoard_resp::{Decoded, Decoder, Encoder};
-use scatterhoard_ring::Feature;
 
 use super::ConnectionState;
 use crate::clock::WallClock as _;
@@ -55,10 +54,8 @@ impl ConnectionState {
     /// Records that the commands of the current batch took this time on average, with their waits.
     #[cold]
     pub(super) fn record_slow_batch(&mut self, each: Duration) {
-        let shared = &self.core.shared;
-        let is_unknown = self.slow.has_waited && shared.allows(Feature::CommandTimes);
-        let each = if is_unknown { Duration::ZERO } else { each };
-        if shared.settings.is_slow(each) {
+        let each = if self.slow.has_waited { Duration::ZERO } else { each };
+        if self.core.shared.settings.is_slow(each) {
             self.slow.batches.push((self.requests.clone(), each));
         }
     }

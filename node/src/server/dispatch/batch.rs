@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use scatterhoard_command::{CommandError, CommandSpec, encode_error};
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{Database, DatabaseSlot, Feature, NodeId, PartitionId, Slot, SlotRange};
+use scatterhoard_ring::{Database, DatabaseSlot, NodeId, PartitionId, Slot, SlotRange};
 use tokio::time::{Instant, Sleep};
 
 use self::holds::BatchHolds;
@@ -335,13 +335,6 @@ impl Batch {
         request: Request<'_>,
         position: Range<usize>,
     ) -> Queued {
-        if matches!(request, Request::Atomic(_))
-            && self.round.context.follows_message
-            && self.round.context.peer.is_none()
-            && !self.round.core.shared.allows(Feature::WholeRuns)
-        {
-            return Queued::FinishFirst;
-        }
         let queued = match plan {
             Plan::Direct(slot) | Plan::Evaluated(slot) => {
                 self.route(routes, slot, Execution::Evaluated, request, position)

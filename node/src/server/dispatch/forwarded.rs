@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use scatterhoard_cluster::Responder;
 use scatterhoard_command::Command;
 use scatterhoard_resp::{Decoded, Decoder, Limits};
-use scatterhoard_ring::{Feature, NodeId};
+use scatterhoard_ring::NodeId;
 use scatterhoard_wire::field::Field;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
@@ -198,15 +198,10 @@ impl ForwardedReplies {
             || !self.has_failed && Instant::now() >= deadline
     }
 
-    /// If the sender cannot read the hits and misses, they count here, so that the sum of all nodes is complete.
     fn into_parts(mut self, batch: &Batch) -> Vec<Bytes> {
-        let shared = &batch.round.core.shared;
         match batch.round.context.peer.as_ref().map(|peer| *peer.lookups.lock()) {
             None | Some(Lookups::NONE) => {}
-            Some(lookups) if shared.allows(Feature::ForwardedHits) => {
-                self.response.push_lookups(lookups)
-            }
-            Some(lookups) => shared.stats.count_client_lookups(lookups),
+            Some(lookups) => self.response.push_lookups(lookups),
         }
         if let Some(peer) = batch.round.context.peer.as_ref().filter(|it| it.wants_positions) {
             let routes = batch.round.core.partitions.routing.load();
@@ -221,10 +216,9 @@ impl ForwardedReplies {
 
     async fn finish(&mut self, batch: &mut Batch) {
         let (mut replies, mut outcomes) = (Vec::new(), Vec::new());
-        let mut times = batch
+        let times = batch
             .finish_for_peer(&mut replies, |outcome, length| outcomes.push((outcome, length)))
             .await;
-        times.retain(|_| batch.round.core.shared.allows(Feature::CommandTimes));
         let mut replies = Bytes::from(replies);
         self.response.reserve(outcomes.len(), replies.len());
         for (request, (outcome, length)) in (0..).zip(outcomes) {

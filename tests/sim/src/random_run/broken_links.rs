@@ -1,11 +1,10 @@
 //! Progress with a lasting fault of the network, also after the restart of one node.
 //!
 //! If the nodes of a majority of a partition's replicas reach each other, it serves; and a node that says it is ready serves
-//! all such partitions. There are three exceptions:
+//! all such partitions. There are two exceptions:
 //!
 //! - If no node serves all of them, the nodes stay ready, so that a load balancer keeps some.
 //! - A node to which nobody can connect gets no entries, and cannot be asked for its own. It counts as absent if another crashes.
-//! - Before the cluster version has reports about links, only the first rule holds.
 //!
 //! Published messages cross a single broken link once and in order, if its two ends and a third node are members.
 
@@ -15,7 +14,6 @@ use std::time::Duration;
 use rand::RngExt;
 use scatterhoard_check::failure::Failure::History;
 use scatterhoard_check::history::Action;
-use scatterhoard_ring::Feature;
 
 use super::workload::KEYS;
 use super::{RandomRun, restart_exited};
@@ -59,12 +57,10 @@ impl RandomRun {
             1 => self.cluster.leader_of(KEYS[0]),
             _ => self.random_node(),
         };
-        let (_, version) = self.cluster.versions(node);
-        let has_reports = version >= Feature::Links.version().number().into();
         let separated = self.begin_link_fault(fault, node);
-        self.check_links(node, &separated, has_reports);
+        self.check_links(node, &separated);
         self.cluster.count(&format!("served with broken links: {fault:?}"));
-        if has_reports && self.cluster.tolerates_one_loss() {
+        if self.cluster.tolerates_one_loss() {
             let restarted = self.random_node();
             self.cluster.kill(restarted);
             self.cluster.restart(restarted);
@@ -72,21 +68,21 @@ impl RandomRun {
                 self.wait_random(10_000);
                 self.cluster.count("lasting faults that may wait");
             } else {
-                self.check_links(node, &separated, has_reports);
+                self.check_links(node, &separated);
                 self.cluster.count("served with broken links after a restart");
             }
         }
         self.repair_all();
     }
 
-    fn check_links(&mut self, node: usize, separated: &[usize], has_reports: bool) {
+    fn check_links(&mut self, node: usize, separated: &[usize]) {
         self.cluster.wait(DETECTION_TIME);
         self.wait_random(4000);
         self.cluster.wait_until("connected majorities and ready nodes serve", |cluster| {
             restart_exited(cluster);
             let mut keys = KEYS.map(|key| format!("{{{key}}} links")).to_vec();
             keys.retain(|key| has_connected_majority(cluster, key, node, separated));
-            is_served(cluster, &keys, has_reports)
+            is_served(cluster, &keys)
         });
         if let &[other] = separated
             && has_relay(&mut self.cluster, [node, other])
@@ -126,9 +122,7 @@ impl RandomRun {
 fn has_relay(cluster: &mut Cluster, ends: [usize; 2]) -> bool {
     let mut members = cluster.nodes();
     members.retain(|&it| matches!(cluster.process_state(it), ProcessState::Member));
-    let version = Feature::RelayedMessages.version().number().into();
-    members.len() > 2
-        && ends.iter().all(|it| members.contains(it) && cluster.versions(*it).1 >= version)
+    members.len() > 2 && ends.iter().all(|it| members.contains(it))
 }
 
 fn check_messages(cluster: &mut Cluster, from: usize, to: usize) {
@@ -164,7 +158,7 @@ fn has_connected_majority(
 }
 
 /// Writes each key through each node, and checks the rules.
-fn is_served(cluster: &mut Cluster, keys: &[String], has_reports: bool) -> bool {
+fn is_served(cluster: &mut Cluster, keys: &[String]) -> bool {
     let (mut served, mut complete, mut ready) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for node in cluster.nodes() {
         let mut accepted = keys.to_vec();
@@ -180,11 +174,10 @@ fn is_served(cluster: &mut Cluster, keys: &[String], has_reports: bool) -> bool 
         return false;
     }
     if !ready.is_subset(&complete) {
-        match (has_reports, complete.is_empty()) {
-            (false, _) => cluster.count("ready without serving: an earlier cluster version"),
-            (true, true) => cluster.count("ready without serving: no node reaches all leaders"),
-            (true, false) => return false,
+        if !complete.is_empty() {
+            return false;
         }
+        cluster.count("ready without serving: no node reaches all leaders");
     }
     true
 }

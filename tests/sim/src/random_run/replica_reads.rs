@@ -13,7 +13,6 @@ use rand::{RngExt, SeedableRng};
 use scatterhoard_chaos::resp::Value;
 use scatterhoard_chaos::transactions::{Command, Transport};
 use scatterhoard_check::node_order::{self, Observation, Violation};
-use scatterhoard_ring::Feature;
 use tokio::time::sleep;
 
 use super::workload::{KEYS, Phase, WorkloadState};
@@ -75,9 +74,6 @@ impl RandomRun {
     pub(super) fn await_local_reads(&mut self) -> u64 {
         let cluster = &mut self.cluster;
         for (node, _) in cluster.voters_of(KEYS[0]) {
-            if cluster.versions(node).1 < Feature::ReplicaReads.version().number().into() {
-                continue;
-            }
             let connection = cluster.open_connection(node, Port::AnyKey);
             cluster.send_command(&connection, "CLIENT NEAR REPLICA");
             let before = cluster.metric(node, LOCAL_READS);

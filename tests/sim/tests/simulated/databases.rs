@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use scatterhoard_ring::ClusterVersion;
 use scatterhoard_sim::{Cluster, Connection, Port};
 use scatterhoard_store::Policy;
 
@@ -115,32 +114,30 @@ fn keyspace_figure(info: &str, database: u8, name: &str) -> u64 {
 
 #[test]
 fn info_has_the_mean_time_to_live_and_the_hashes_with_expiring_fields() {
-    for (nodes_count, version) in [(4, ClusterVersion::LATEST), (3, ClusterVersion::new(6))] {
-        let mut cluster = Cluster::builder(nodes_count).version_max(version).build(1679);
-        // The partitions have unequal numbers of keys, with unequal deadlines.
-        let short = (0..900).map(|at| format!("SET {{a}}{at} v EX 10000"));
-        let long = (0..100).map(|at| format!("SET {{b}}{at} v EX 110000"));
-        let hashes =
-            ["a", "b", "c"].map(|key| format!("HSET {key} f v g v\nHEXPIRE {key} 900 FIELDS 1 f"));
-        let fill = Vec::from_iter(short.chain(long).chain(hashes)).join("\n");
-        assert!(!send(&mut cluster, (1, 0), &fill).contains('-'));
-        assert_eq!(send(&mut cluster, (1, 0), "HPERSIST c FIELDS 1 f"), "[1]");
-        assert_eq!(send(&mut cluster, (1, 1), "SET k v"), "OK");
-        cluster.wait_stable();
-        for node in 1..=nodes_count {
-            let info = send(&mut cluster, (node, 0), "INFO keyspace");
-            assert!(
-                (19_900_000..=20_000_000).contains(&keyspace_figure(&info, 0, "avg_ttl")),
-                "{info}"
-            );
-            assert_eq!(keyspace_figure(&info, 0, "subexpiry"), 2, "{info}");
-            assert!(info.contains("db1:keys=1,expires=0,avg_ttl=0,subexpiry=0"), "{info}");
-        }
-        assert_eq!(send(&mut cluster, (1, 0), "HPEXPIRE a 1 FIELDS 1 f\nDEL b"), "[1]\n1");
-        cluster.wait_until("no hash has an expiring field", |cluster| {
-            keyspace_figure(&send(cluster, (1, 0), "INFO keyspace"), 0, "subexpiry") == 0
-        });
+    let mut cluster = Cluster::builder(4).build(1679);
+    // The partitions have unequal numbers of keys, with unequal deadlines.
+    let short = (0..900).map(|at| format!("SET {{a}}{at} v EX 10000"));
+    let long = (0..100).map(|at| format!("SET {{b}}{at} v EX 110000"));
+    let hashes =
+        ["a", "b", "c"].map(|key| format!("HSET {key} f v g v\nHEXPIRE {key} 900 FIELDS 1 f"));
+    let fill = Vec::from_iter(short.chain(long).chain(hashes)).join("\n");
+    assert!(!send(&mut cluster, (1, 0), &fill).contains('-'));
+    assert_eq!(send(&mut cluster, (1, 0), "HPERSIST c FIELDS 1 f"), "[1]");
+    assert_eq!(send(&mut cluster, (1, 1), "SET k v"), "OK");
+    cluster.wait_stable();
+    for node in 1..=4 {
+        let info = send(&mut cluster, (node, 0), "INFO keyspace");
+        assert!(
+            (19_900_000..=20_000_000).contains(&keyspace_figure(&info, 0, "avg_ttl")),
+            "{info}"
+        );
+        assert_eq!(keyspace_figure(&info, 0, "subexpiry"), 2, "{info}");
+        assert!(info.contains("db1:keys=1,expires=0,avg_ttl=0,subexpiry=0"), "{info}");
     }
+    assert_eq!(send(&mut cluster, (1, 0), "HPEXPIRE a 1 FIELDS 1 f\nDEL b"), "[1]\n1");
+    cluster.wait_until("no hash has an expiring field", |cluster| {
+        keyspace_figure(&send(cluster, (1, 0), "INFO keyspace"), 0, "subexpiry") == 0
+    });
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use scatterhoard_node::ClusterVersion;
 use scatterhoard_sim::Cluster;
 
 #[test]
@@ -33,13 +32,4 @@ fn a_follower_without_the_write_neither_counts_nor_blocks() {
         }
         cluster.wait(Duration::from_secs(2));
     }
-}
-
-#[test]
-fn no_other_leader_is_asked_before_version_5() {
-    let builder = Cluster::builder(3).partitions(1).version_max(ClusterVersion::new(4));
-    let cluster = &mut builder.build(8305);
-    let leader = cluster.leader_of("k");
-    let replies = [leader, 1 + leader % 3].map(|it| cluster.send_once(it, "SET k 1\nWAIT 2 0"));
-    assert_eq!(replies, ["OK\n2", "OK\n1"]);
 }

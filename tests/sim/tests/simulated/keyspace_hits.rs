@@ -1,6 +1,5 @@
 //! `INFO` on the any-key port counts each read once, at the node of its client.
 
-use scatterhoard_node::ClusterVersion;
 use scatterhoard_sim::Cluster;
 
 const FILL: &str = "SET a 1\nSET b 2\nSET c 3\nHSET h f 1";
@@ -43,16 +42,12 @@ fn each_read_counts_only_at_the_node_of_its_client() {
 }
 
 #[test]
-fn metrics_count_at_the_leader_and_so_does_info_before_version_5() {
-    for version in [4, 5] {
-        let builder = Cluster::builder(3).partitions(1).version_max(ClusterVersion::new(version));
-        let cluster = &mut builder.build(8302);
-        let leader = cluster.leader_of("x");
-        let follower = 1 + leader % 3;
-        assert_eq!(cluster.send_once(follower, "GET x"), "nil");
-        let misses = [leader, follower].map(|it| cluster.metric(it, "hoard_keyspace_misses_total"));
-        assert_eq!(misses, [1, 0]);
-        let counting = if version < 5 { leader } else { follower };
-        assert_eq!(take_counts(cluster), [1, 2, 3].map(|it| [0, u64::from(it == counting)]));
-    }
+fn metrics_count_at_the_leader_and_info_at_the_node_of_the_client() {
+    let cluster = &mut Cluster::builder(3).partitions(1).build(8302);
+    let leader = cluster.leader_of("x");
+    let follower = 1 + leader % 3;
+    assert_eq!(cluster.send_once(follower, "GET x"), "nil");
+    let misses = [leader, follower].map(|it| cluster.metric(it, "hoard_keyspace_misses_total"));
+    assert_eq!(misses, [1, 0]);
+    assert_eq!(take_counts(cluster), [1, 2, 3].map(|it| [0, u64::from(it == follower)]));
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::Liveness;
-use scatterhoard_node::{ClusterVersion, PersistenceMode, Roles};
+use scatterhoard_node::{PersistenceMode, Roles};
 use scatterhoard_sim::Traffic::{Tcp, Udp};
 use scatterhoard_sim::{Cluster, DiskFault, ProcessState};
 
@@ -143,17 +143,15 @@ fn a_cluster_forms_and_fails_over_without_udp() {
 }
 
 #[test]
-fn the_loss_of_udp_moves_nothing_in_any_cluster_version() {
-    for version in [ClusterVersion::new(3), ClusterVersion::LATEST] {
-        let mut cluster = Cluster::builder(3).version_max(version).build(6704);
-        let before = leaders_count(&cluster);
-        cluster.block(Udp, &ALL, &[1]);
-        cluster.block(Udp, &[1], &ALL);
-        cluster.wait(2 * REACTION);
-        assert_serve(&mut cluster, &ALL);
-        assert_eq!(leaders_count(&cluster), before);
-        assert_all_say(&mut cluster, "UDP");
-    }
+fn the_loss_of_udp_moves_nothing() {
+    let mut cluster = Cluster::builder(3).build(6704);
+    let before = leaders_count(&cluster);
+    cluster.block(Udp, &ALL, &[1]);
+    cluster.block(Udp, &[1], &ALL);
+    cluster.wait(2 * REACTION);
+    assert_serve(&mut cluster, &ALL);
+    assert_eq!(leaders_count(&cluster), before);
+    assert_all_say(&mut cluster, "UDP");
 }
 
 #[test]

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use scatterhoard_node::AnyKeyOrder;
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_ring::ClusterVersion;
 use scatterhoard_sim::{Cluster, Port, ProcessState};
 use scatterhoard_store::Policy;
 
@@ -23,16 +22,9 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Enough for anything that is not held to reach any node and to be committed. Shorter than all timeouts.
 const MOMENT: Duration = Duration::from_millis(200);
 
-const VERSION_2: ClusterVersion = ClusterVersion::new(2);
-const VERSIONS: [ClusterVersion; 2] = [ClusterVersion::LATEST, VERSION_2];
-
 /// A cluster in which the key `k` of a database is 0, its leader, and the two other nodes.
 fn cluster(seed: u64, database: u8) -> (Cluster, [usize; 3]) {
-    in_version(ClusterVersion::LATEST, seed, database)
-}
-
-fn in_version(version: ClusterVersion, seed: u64, database: u8) -> (Cluster, [usize; 3]) {
-    let mut cluster = Cluster::builder(3).version_max(version).build(seed);
+    let mut cluster = Cluster::builder(3).build(seed);
     assert_eq!(send(&mut cluster, (1, database), "SET k 0"), "OK");
     let leader = leader_of(&mut cluster, database);
     (cluster, [leader, leader % 3 + 1, (leader + 1) % 3 + 1])
@@ -101,11 +93,9 @@ fn each_read_sees_the_state_at_its_position() {
     let commands = "FLUSHDB\nDBSIZE\nSET a 1\nGET a\nRANDOMKEY\nINCR a\nMGET a b\nMSET a 3 b 4\nDBSIZE\n\
                     MGET a b\nDEL a b\nEXISTS a b\nRPUSH a x\nGET a\nLLEN a";
     let replies = "OK\n0\nOK\n1\na\n2\n[2 nil]\nOK\n2\n[3 4]\n2\n0\n1\n-WRONGTYPE\n1";
-    for version in VERSIONS {
-        let (mut cluster, [leader, follower, _]) = in_version(version, 5412, 1);
-        for node in [leader, follower] {
-            assert_eq!(codes(&send(&mut cluster, (node, 1), commands)), codes(replies));
-        }
+    let (mut cluster, [leader, follower, _]) = cluster(5412, 1);
+    for node in [leader, follower] {
+        assert_eq!(codes(&send(&mut cluster, (node, 1), commands)), codes(replies));
     }
 }
 
@@ -133,17 +123,15 @@ fn assert_replies_or_failed_reads(commands: &str, replies: &str, expected: &str)
 #[test]
 fn a_forwarded_read_is_not_repeated_after_a_later_write_of_its_run() {
     let commands = "GET k\nINCR k\nGET k\nINCR k\nGET k";
-    for version in VERSIONS {
-        for point in [Failpoint::BeforePropose, Failpoint::BeforeReply] {
-            let (mut cluster, [leader, follower, _]) = in_version(version, 5414, 1);
-            let connection = connect(&mut cluster, follower, 1);
-            cluster.pause_at(leader, point);
-            let client = cluster.spawn_command(&connection, commands);
-            cluster.wait_until("the leader has the writes", |cluster| cluster.is_paused(leader));
-            cluster.kill(leader);
-            assert_replies_or_failed_reads(commands, &cluster.wait_task(&client), "0\n1\n1\n2\n2");
-            assert_eq!(cluster.send_command(&connection, "GET k"), "2");
-        }
+    for point in [Failpoint::BeforePropose, Failpoint::BeforeReply] {
+        let (mut cluster, [leader, follower, _]) = cluster(5414, 1);
+        let connection = connect(&mut cluster, follower, 1);
+        cluster.pause_at(leader, point);
+        let client = cluster.spawn_command(&connection, commands);
+        cluster.wait_until("the leader has the writes", |cluster| cluster.is_paused(leader));
+        cluster.kill(leader);
+        assert_replies_or_failed_reads(commands, &cluster.wait_task(&client), "0\n1\n1\n2\n2");
+        assert_eq!(cluster.send_command(&connection, "GET k"), "2");
     }
 }
 
@@ -219,8 +207,8 @@ fn the_invalidation_of_a_read_inside_a_run_does_not_overtake_its_reply() {
 }
 
 /// A cluster in which the keys `a`, `b` and `c` have different leaders, and these leaders.
-fn sharded(version: ClusterVersion, order: AnyKeyOrder, seed: u64) -> (Cluster, [usize; 3]) {
-    let mut cluster = Cluster::builder(3).version_max(version).any_key_order(order).build(seed);
+fn sharded(order: AnyKeyOrder, seed: u64) -> (Cluster, [usize; 3]) {
+    let mut cluster = Cluster::builder(3).any_key_order(order).build(seed);
     let [a, b, c] = ["a", "b", "c"].map(|key| cluster.leader_of(key));
     assert!(a != b && b != c && c != a, "each node leads one partition");
     (cluster, [a, b, c])
@@ -228,26 +216,23 @@ fn sharded(version: ClusterVersion, order: AnyKeyOrder, seed: u64) -> (Cluster, 
 
 #[test]
 fn a_message_waits_for_an_earlier_write_to_a_slow_partition() {
-    for version in VERSIONS {
-        let (mut cluster, [slow, _, other]) = sharded(version, AnyKeyOrder::Partition, 5430);
-        let subscriber = subscribe(&mut cluster, other, Port::AnyKey, "subscribe news");
-        for node in 1..=3 {
-            let publisher = connect(&mut cluster, node, 0);
-            cluster.hold_tasks_at(slow, Failpoint::BeforePropose);
-            let client = cluster.spawn_command(&publisher, "SET a 1\nSET b 1\nPUBLISH news m");
-            assert_eq!(cluster.receive_push(&subscriber, MOMENT), None, "through n{node}");
-            cluster.resume(slow);
-            assert_eq!(cluster.wait_task(&client), "OK\nOK\n1");
-            let message = cluster.receive_push(&subscriber, SECOND);
-            assert_eq!(message.as_deref(), Some("[message news m]"));
-        }
+    let (mut cluster, [slow, _, other]) = sharded(AnyKeyOrder::Partition, 5430);
+    let subscriber = subscribe(&mut cluster, other, Port::AnyKey, "subscribe news");
+    for node in 1..=3 {
+        let publisher = connect(&mut cluster, node, 0);
+        cluster.hold_tasks_at(slow, Failpoint::BeforePropose);
+        let client = cluster.spawn_command(&publisher, "SET a 1\nSET b 1\nPUBLISH news m");
+        assert_eq!(cluster.receive_push(&subscriber, MOMENT), None, "through n{node}");
+        cluster.resume(slow);
+        assert_eq!(cluster.wait_task(&client), "OK\nOK\n1");
+        let message = cluster.receive_push(&subscriber, SECOND);
+        assert_eq!(message.as_deref(), Some("[message news m]"));
     }
 }
 
 #[test]
 fn the_message_of_a_script_or_transaction_does_not_overtake_an_earlier_one() {
-    let (mut cluster, [slow, node, other]) =
-        sharded(ClusterVersion::LATEST, AnyKeyOrder::Partition, 5431);
+    let (mut cluster, [slow, node, other]) = sharded(AnyKeyOrder::Partition, 5431);
     let subscriber = subscribe(&mut cluster, other, Port::AnyKey, "subscribe news");
     let publisher = connect(&mut cluster, node, 0);
     // The first write is in the partition of the script, or in a slow one.
@@ -287,7 +272,7 @@ fn overtakes_count(cluster: &mut Cluster, [slow, fast, _]: [usize; 3], commands:
 
 #[test]
 fn a_slow_partition_does_not_delay_the_others() {
-    let (mut cluster, leaders) = sharded(ClusterVersion::LATEST, AnyKeyOrder::Partition, 5440);
+    let (mut cluster, leaders) = sharded(AnyKeyOrder::Partition, 5440);
     for between in ["GET a", "PING", "MGET a b c", "PUBLISH news m"] {
         let commands = format!("SET a 1\n{between}\nSET b 1");
         assert_eq!(overtakes_count(&mut cluster, leaders, &commands), 3, "{between}");
@@ -296,38 +281,32 @@ fn a_slow_partition_does_not_delay_the_others() {
 
 #[test]
 fn wait_is_a_fence_between_partitions() {
-    for version in VERSIONS {
-        let (mut cluster, leaders) = sharded(version, AnyKeyOrder::Partition, 5441);
-        assert_eq!(overtakes_count(&mut cluster, leaders, "SET a 1\nWAIT 0 0\nSET b 1"), 0);
-    }
+    let (mut cluster, leaders) = sharded(AnyKeyOrder::Partition, 5441);
+    assert_eq!(overtakes_count(&mut cluster, leaders, "SET a 1\nWAIT 0 0\nSET b 1"), 0);
 }
 
 #[test]
 fn a_write_to_several_slots_is_a_fence_between_partitions() {
-    for version in VERSIONS {
-        let (mut cluster, leaders) = sharded(version, AnyKeyOrder::Partition, 5442);
-        for commands in ["DEL a c\nLPUSH b 7", "SET a 1\nUNLINK c f\nSET b 1"] {
-            assert_eq!(overtakes_count(&mut cluster, leaders, commands), 0, "{commands}");
-        }
+    let (mut cluster, leaders) = sharded(AnyKeyOrder::Partition, 5442);
+    for commands in ["DEL a c\nLPUSH b 7", "SET a 1\nUNLINK c f\nSET b 1"] {
+        assert_eq!(overtakes_count(&mut cluster, leaders, commands), 0, "{commands}");
     }
 }
 
 #[test]
 fn in_strict_order_a_job_is_not_queued_before_its_data_exists() {
-    for version in VERSIONS {
-        let (mut cluster, leaders) = sharded(version, AnyKeyOrder::Strict, 5443);
-        for commands in [
-            "HSET {a}job:7 data 1\nLPUSH b 7",
-            "SET c 1\nMULTI\nINCR a\nEXEC\nGET c\nEVAL redis.call('LPUSH','b','7') 1 b",
-        ] {
-            assert_eq!(overtakes_count(&mut cluster, leaders, commands), 0, "{commands}");
-        }
+    let (mut cluster, leaders) = sharded(AnyKeyOrder::Strict, 5443);
+    for commands in [
+        "HSET {a}job:7 data 1\nLPUSH b 7",
+        "SET c 1\nMULTI\nINCR a\nEXEC\nGET c\nEVAL redis.call('LPUSH','b','7') 1 b",
+    ] {
+        assert_eq!(overtakes_count(&mut cluster, leaders, commands), 0, "{commands}");
     }
 }
 
 #[test]
 fn in_strict_order_a_read_waits_for_an_earlier_write_to_a_slow_partition() {
-    let (mut cluster, [slow, fast, _]) = sharded(ClusterVersion::LATEST, AnyKeyOrder::Strict, 5444);
+    let (mut cluster, [slow, fast, _]) = sharded(AnyKeyOrder::Strict, 5444);
     for node in 1..=3 {
         let reader = connect(&mut cluster, node, 0);
         cluster.hold_tasks_at(slow, Failpoint::BeforePropose);
@@ -352,7 +331,7 @@ fn a_duration_that_becomes_too_long_during_a_pause_does_not_stop_the_node() {
 
 #[test]
 fn no_piece_of_a_command_overtakes_a_blocked_client() {
-    let (mut cluster, leaders) = sharded(ClusterVersion::LATEST, AnyKeyOrder::Partition, 5446);
+    let (mut cluster, leaders) = sharded(AnyKeyOrder::Partition, 5446);
     for (key, leader) in ["a", "b", "c"].into_iter().zip(leaders) {
         let worker = connect(&mut cluster, leader, 0);
         let pop = cluster.spawn_command(&worker, &format!("BLPOP {key} 0"));
@@ -380,7 +359,7 @@ fn a_read_of_several_slots_is_tracked_although_its_node_is_still_joining() {
 #[test]
 fn a_fence_and_strict_order_keep_a_write_behind_a_message() {
     for (order, fence) in [(AnyKeyOrder::Partition, "WAIT 0 0"), (AnyKeyOrder::Strict, "PING")] {
-        let (mut cluster, [leader, ..]) = sharded(ClusterVersion::LATEST, order, 5448);
+        let (mut cluster, [leader, ..]) = sharded(order, 5448);
         assert_eq!(send(&mut cluster, (leader, 0), "CONFIG SET notify-keyspace-events E$"), "OK");
         let command = "subscribe __keyevent@0__:set";
         let subscriber = subscribe(&mut cluster, leader, Port::AnyKey, command);

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::History;
-use scatterhoard_ring::ClusterVersion;
 use scatterhoard_sim::{Cluster, Connection, Port, Traffic};
 use scatterhoard_store::Policy;
 
@@ -329,13 +328,4 @@ fn another_node_replaces_a_relay_that_fails_or_loses_its_link() {
         (|it| it.split(&[4], &[2]), 20),
     ];
     assert_all_arrive_once(Cluster::builder(5).build(1695), &phases);
-}
-
-#[test]
-fn nothing_is_relayed_in_cluster_version_4() {
-    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::new(4)).build(1696);
-    let subscriber = subscribe(&mut cluster, 2, Port::AnyKey, "subscribe c");
-    cluster.split(&[1], &[2]);
-    send(&mut cluster, 1, "PUBLISH c m");
-    assert!(payloads(&mut cluster, &subscriber).is_empty());
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use scatterhoard_node::DatabaseSet;
 use scatterhoard_node::settings::Config;
-use scatterhoard_node::{ClusterVersion, DatabaseSet};
 use scatterhoard_sim::{Cluster, ClusterBuilder, Connection, Port};
 use scatterhoard_store::Policy;
 
@@ -118,13 +118,6 @@ fn the_database_and_client_near_select_the_followers() {
     assert!(!it.is_local("GET k", "nil"));
     assert_eq!(it.send("CLIENT NEAR REPLICA"), "OK");
     assert!(it.is_local("GET k", "nil"));
-}
-
-#[test]
-fn all_reads_are_forwarded_while_a_member_may_run_an_earlier_release() {
-    let it = &mut Setup::new(builder(LONGEST_BOUND).version_max(ClusterVersion::new(6)), 12_303);
-    assert!(!it.is_local("GET k", "1"));
-    assert_eq!(it.forwarded_count("version"), 3);
 }
 
 #[test]

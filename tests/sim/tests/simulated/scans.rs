@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use scatterhoard_node::ClusterVersion;
 use scatterhoard_sim::{Cluster, Connection, Port};
 
 const KEYS_COUNT: usize = 400;
@@ -19,10 +18,7 @@ const PAUSE: Duration = Duration::from_millis(1500);
 
 /// Creates three nodes that share the leadership of all keys.
 fn filled(seed: u64) -> Cluster {
-    fill(Cluster::builder(3).build(seed))
-}
-
-fn fill(mut cluster: Cluster) -> Cluster {
+    let mut cluster = Cluster::builder(3).build(seed);
     let connection = cluster.open_connection(1, Port::AnyKey);
     let replies =
         cluster.send_command_per_key(&connection, 0..KEYS_COUNT, |key| format!("SET k{key} v"));
@@ -155,27 +151,4 @@ fn every_cursor_is_exact_as_a_javascript_number() {
         }
         assert_eq!(found_count, KEYS_COUNT, "{command}");
     }
-}
-
-#[test]
-fn a_scan_continues_after_the_cluster_version_has_changed() {
-    let mut cluster = fill(Cluster::builder(3).version_max(ClusterVersion::new(3)).build(704));
-    let (mut found, mut cursor) = (BTreeSet::new(), "0".to_owned());
-    cluster.install_latest();
-    for node in 1..=3 {
-        let connection = cluster.open_connection(1, Port::AnyKey);
-        cursor = scan(&mut cluster, &connection, &cursor, &mut found).unwrap();
-        assert!(cursor.parse::<u64>().unwrap() >= 1 << 48, "earlier releases can read it");
-        cursor = cursor.parse::<f64>().unwrap().to_string();
-        cluster.kill(node);
-        cluster.restart(node);
-        cluster.wait_stable();
-    }
-    cluster.wait_until("the version changes", |it| it.versions(1).1 > 3);
-    let connection = cluster.open_connection(1, Port::AnyKey);
-    while cursor != "0" {
-        cursor = scan(&mut cluster, &connection, &cursor, &mut found).unwrap();
-        assert!(cursor.parse::<u64>().unwrap() < 1 << 53);
-    }
-    assert_eq!(found.len(), KEYS_COUNT);
 }

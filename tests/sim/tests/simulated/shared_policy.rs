@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use scatterhoard_node::ClusterVersion;
 use scatterhoard_sim::{Cluster, Port};
 use scatterhoard_store::Policy;
 
@@ -134,11 +133,4 @@ fn a_node_that_has_not_joined_changes_no_policy_and_gets_that_of_the_members() {
     assert_eq!(policies(&mut cluster), ["noeviction", "noeviction", "allkeys-lru"]);
     cluster.heal();
     cluster.wait_until("all have the policy", |it| policies(it) == ["noeviction"; 3]);
-}
-
-#[test]
-fn an_earlier_cluster_version_changes_one_member() {
-    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::new(4)).build(8305);
-    set(&mut cluster, 1, Port::AnyKey, "allkeys-lfu");
-    assert_eq!(policies(&mut cluster), ["allkeys-lfu", "noeviction", "noeviction"]);
 }

@@ -36,12 +36,9 @@ layout! {
 
     #[derive(Clone, Copy, PartialEq, Eq)]
     pub(super) enum Purpose {
-        /// The present keys, in RDB. Only for leaders that may not know `Copy`.
-        Scan = 0,
         /// Only the end of the page.
         Survey = 1,
-        /// The data file of the whole partition, as in a backup. Needs
-        /// [`Feature::ExportCopies`](scatterhoard_ring::Feature::ExportCopies).
+        /// The data file of the whole partition, as in a backup.
         Copy = 2,
     }
 

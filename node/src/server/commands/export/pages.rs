@@ -1,4 +1,4 @@
-//! Pages of an export. The leader copies a page under its lease, and another thread encodes it as its pieces are read.
+//! Pages of an export. For the survey, the leader copies a page under its lease, and another thread examines it.
 //!
 //! The data file of a partition travels as one long page.
 
@@ -64,18 +64,14 @@ impl PageReader {
         let Route::Local(partition) = core.route(request.start()) else { return None };
         let version = RdbVersion::from_number(request.version)?;
         let (pieces, receiver) = mpsc::channel(1);
-        let pass = match request.purpose {
-            Purpose::Scan => Pass::Write,
-            Purpose::Survey => Pass::Survey,
-            Purpose::Copy => {
-                let map = core.shared.cluster_map.newest()?;
-                core.shared.spawn(send_file(BackupFile::begin(&partition, &map).await?, pieces));
-                return Some(Self::Local(receiver));
-            }
-        };
+        if request.purpose == Purpose::Copy {
+            let map = core.shared.cluster_map.newest()?;
+            core.shared.spawn(send_file(BackupFile::begin(&partition, &map).await?, pieces));
+            return Some(Self::Local(receiver));
+        }
         let read = partition.read(Instant::now() + READ_TIMEOUT, |store, now| {
             let time = partition.time_of_scan(store, now);
-            store.export_page(Cursor::new(request.cursor), request.last, pass, time)
+            store.export_page(Cursor::new(request.cursor), request.last, Pass::Survey, time)
         });
         let page = read.await?;
         let database = core.shared.database_number(Origin::AnyKey, request.database);

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join, join_all};
-use scatterhoard_ring::{ClusterMap, Database, Feature};
+use futures_util::future::join_all;
+use scatterhoard_ring::{ClusterMap, Database};
 use scatterhoard_store::{Cursor, Store, UnixMillis};
 use tokio::time::Instant;
 
@@ -43,7 +43,7 @@ pub(crate) async fn database_sizes(
         let client = KeyspaceClient { core: Arc::clone(core), origin, database };
         let local =
             || local_size(core, routes.all_local().filter(|it| it.id.database() == database));
-        let size = tokio::time::timeout(SIZE_TIMEOUT, client.size(local)).await;
+        let size = tokio::time::timeout(SIZE_TIMEOUT, client.size()).await;
         size.ok().flatten().unwrap_or_else(local)
     });
     join_all(sizes.collect::<Vec<_>>()).await
@@ -111,14 +111,8 @@ impl KeyspaceClient {
         merge_changes(&join_all(clients.iter().map(Self::flush)).await)
     }
 
-    /// The size of all partitions; `None` if one does not answer. `local` has the figures that earlier releases do not report.
-    async fn size(&self, local: impl Fn() -> DatabaseSize) -> Option<DatabaseSize> {
-        if !self.core.shared.allows(Feature::DatabaseSizes) {
-            let (keys, expiring) =
-                join(self.sum(KeyspaceRequest::Count), self.sum(KeyspaceRequest::CountExpiring))
-                    .await;
-            return Some(DatabaseSize { keys_count: keys?, expires_count: expiring?, ..local() });
-        }
+    /// The size of all partitions; `None` if one does not answer.
+    async fn size(&self) -> Option<DatabaseSize> {
         let mut total = DatabaseSize::default();
         for (_, reply) in self.query_all(KeyspaceRequest::Size).await.ok()? {
             let Ok(KeyspaceReply::Size(size)) = reply else { return None };
@@ -137,7 +131,7 @@ impl KeyspaceRequest {
     /// The reply without any data.
     pub(super) fn empty_reply(&self) -> KeyspaceReply {
         match self {
-            Self::Count | Self::CountExpiring | Self::CountTagged { .. } => KeyspaceReply::Count(0),
+            Self::Count | Self::CountTagged { .. } => KeyspaceReply::Count(0),
             Self::Page { .. } => KeyspaceReply::Page { next: Cursor::START, keys: Vec::new() },
             Self::Random { .. } => KeyspaceReply::Random(None),
             Self::Flush => KeyspaceReply::Flushed,

@@ -76,12 +76,11 @@ enum Command<'a> {
     Inspect(ByteString<'a>),
     TopKeys(u32),
     CountTagged(ByteString<'a>),
-    CountExpiring,
+    /// Keeps the numbers of the later variants.
+    Unused,
     /// Sent only after a reshape, so all members can read it.
     Limited(SlotRange, Option<Scope<'a>>),
-    /// Needs cluster version 6.
     Sample(Share),
-    /// Needs cluster version 7.
     Size,
 }
 
@@ -147,7 +146,6 @@ pub(super) fn encode_request(
 ) -> Bytes {
     let command = match request {
         KeyspaceRequest::Count => Command::Count,
-        KeyspaceRequest::CountExpiring => Command::CountExpiring,
         KeyspaceRequest::Size => Command::Size,
         KeyspaceRequest::Page { cursor, count, filter } => {
             let value_type = ByteString(filter.value_type.map_or("", ValueType::name).as_bytes());
@@ -193,7 +191,7 @@ pub(super) fn decode_request(body: Bytes) -> Option<(PartitionId, u32, KeyspaceR
     };
     let request = match command {
         Command::Count => KeyspaceRequest::Count,
-        Command::CountExpiring => KeyspaceRequest::CountExpiring,
+        Command::Unused => return None,
         Command::Size => KeyspaceRequest::Size,
         Command::Page { cursor, count, pattern, value_type } => {
             let filter = KeyFilter {
@@ -247,8 +245,7 @@ pub(super) fn encode_response(result: &Result<KeyspaceReply, KeyspaceError>) -> 
             KeyspaceError::NotDone
             | KeyspaceError::OtherLeader
             | KeyspaceError::Reshaped
-            | KeyspaceError::Moved
-            | KeyspaceError::NeedsUpgrade(_),
+            | KeyspaceError::Moved,
         ) => Response::NotDone,
         Err(KeyspaceError::TooFewReplicas) => Response::TooFewReplicas,
         Err(KeyspaceError::DisksBehind) => Response::DisksBehind,

@@ -53,12 +53,11 @@ pub(super) async fn execute(
             matches!(request, KeyspaceRequest::Flush | KeyspaceRequest::Invalidate(_));
         partition.hold_if_needed(&Hold::for_all_keys(removes_keys), Some(deadline)).await;
     }
-    let count = |of: fn(&Store) -> usize| {
-        read(partition, deadline, move |store, _| KeyspaceReply::Count(of(store) as u64))
-    };
     match request {
-        KeyspaceRequest::Count => count(Store::keys_count).await,
-        KeyspaceRequest::CountExpiring => count(Store::expires_count).await,
+        KeyspaceRequest::Count => {
+            read(partition, deadline, |store, _| KeyspaceReply::Count(store.keys_count() as u64))
+                .await
+        }
         KeyspaceRequest::Size => size(core, partition, deadline).await,
         KeyspaceRequest::Page { cursor, count, filter } => {
             pages(partition, deadline, (*cursor, *count), filter).await

@@ -41,7 +41,6 @@ fn exchanges() -> Vec<Exchange> {
     let random = || Request::Random { random_number: 42 };
     vec![
         ("count", Request::Count, Ok(Reply::Count(300))),
-        ("count expiring", Request::CountExpiring, Ok(Reply::Count(2))),
         ("count tagged", Request::CountTagged { tag: "t".into() }, Ok(Reply::Count(1))),
         ("page", page(None), Ok(keys)),
         (
@@ -117,6 +116,7 @@ fn keyspace_messages_are_those_of_0_1_1() {
 fn keyspace_messages_are_those_of_5078941() {
     let mut transcript = Transcript::open("5078941/keyspace.txt");
     check(&mut transcript, exchanges());
+    assert_eq!(decode_request(transcript.block("count expiring").bytes("request").into()), None);
 
     // The fields of this response are private.
     let (block, request) = (transcript.block("top keys"), KeyspaceRequest::TopKeys { count: 20 });

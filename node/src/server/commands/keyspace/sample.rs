@@ -3,7 +3,6 @@
 //! Each key has the same chance, also if a hash tag puts most keys into one slot. A part of a scan would not.
 
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::Feature;
 use scatterhoard_store::{Cursor, KeyInfo, Store};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -64,9 +63,6 @@ impl KeyspaceClient {
         count: u32,
         reply: &mut Encoder<'_>,
     ) -> Result<(), KeyspaceError> {
-        if !self.core.shared.allows(Feature::KeySamples) {
-            return Err(KeyspaceError::NeedsUpgrade(Feature::KeySamples));
-        }
         let total = self.counts().await?.iter().map(|(_, count)| count).sum();
         let share = Share { count, total };
         let mut sample = Sample::default();

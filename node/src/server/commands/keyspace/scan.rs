@@ -20,7 +20,7 @@ use super::{
 };
 use crate::admin::readiness;
 use crate::origin::Origin;
-use crate::server::cursor::{CursorForm, MarkedCursor, cursor_number, parse_cursor};
+use crate::server::cursor::{MarkedCursor, cursor_number, parse_cursor};
 use crate::server::dispatch::leader::RETRY_INTERVAL;
 
 /// Maximum number of partitions that one `SCAN` examines: most of a large cluster may be empty.
@@ -54,7 +54,7 @@ impl KeyspaceClient {
             Origin::AnyKey => {
                 let (next, keys) =
                     self.scan_ranges(scan, parse_cursor(scan.cursor), self.ranges()?).await?;
-                Ok((cursor_number(next, CursorForm::of(&self.core.shared)), keys))
+                Ok((cursor_number(next), keys))
             }
             Origin::Cluster | Origin::Peer => self.scan_led(scan).await,
         }
@@ -82,7 +82,7 @@ impl KeyspaceClient {
             return Err(moved_error);
         }
         let next = MarkedCursor { slots_hash, position: next };
-        Ok((next.number(CursorForm::of(&self.core.shared)), keys))
+        Ok((next.number(), keys))
     }
 
     /// Appends an array of all matching keys.

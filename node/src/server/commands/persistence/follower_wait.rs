@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use scatterhoard_resp::Encoder;
-use scatterhoard_ring::{Feature, Generation, GroupId, NodeId, PartitionId};
+use scatterhoard_ring::{Generation, GroupId, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
@@ -79,17 +79,14 @@ impl ConnectionState {
         Encoder::new(out, self.protocol).integer(count);
     }
 
-    /// The lowest answer. `None`: a leader is unknown, cannot be asked, or does not answer.
+    /// The lowest answer. `None`: a leader is unknown, or does not answer.
     async fn ask_leaders(&self, followers_count: u8, deadline: Instant) -> Option<u8> {
         let core = &self.core;
         let routes = core.partitions.routing.load();
-        let may_ask = |node: &NodeId| {
-            *node == core.shared.node || core.shared.allows(Feature::FollowerCounts)
-        };
         let mut leaders = BTreeMap::<NodeId, BTreeMap<_, _>>::new();
         for (&id, partition) in &routes.cluster_map()?.partitions {
             if partition.is_open && (self.origin == Origin::AnyKey || id.database().is_sharded()) {
-                let leader = routes.leader_of(GroupId::Partition(id)).filter(may_ask)?;
+                let leader = routes.leader_of(GroupId::Partition(id))?;
                 leaders.entry(leader).or_default().insert(id, partition.generation);
             }
         }

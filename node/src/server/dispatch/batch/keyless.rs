@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use scatterhoard_command::{Command, SessionCommand};
-use scatterhoard_ring::{Feature, Slot};
+use scatterhoard_ring::Slot;
 
 use super::{Batch, Intake, PartKind, Queued, Role};
 use crate::outcome::ReplyKind;
@@ -32,7 +32,6 @@ impl Batch {
         // A job would wait for the writes of other clients.
         let has_writes =
             self.runs.iter().any(Run::has_work) || self.lanes.iter().any(|it| it.has_writes);
-        let may_read = has_writes && self.round.core.shared.allows(Feature::WholeRuns);
         match *command {
             Command::Session(SessionCommand::Publish { kind, channel, message })
                 if self.role == Role::Session
@@ -50,7 +49,7 @@ impl Batch {
             }
             _ if reads_partition(command)
                 && !self.database.is_sharded()
-                && (may_read || self.role != Role::Session) =>
+                && (has_writes || self.role != Role::Session) =>
             {
                 self.route(routes, Slot::FIRST, Execution::Evaluated, request, position)
             }

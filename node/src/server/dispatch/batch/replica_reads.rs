@@ -7,7 +7,7 @@ use std::ops::Range;
 use scatterhoard_cluster::PREFAULT_BYTES_MIN;
 use scatterhoard_command::keys_of_read;
 use scatterhoard_near::Forwarded;
-use scatterhoard_ring::{Feature, PartitionId};
+use scatterhoard_ring::PartitionId;
 use scatterhoard_store::{CollectionRead, HashRead, MultiKeyRead, Read, SetRead, SortedSetRead};
 
 use super::{Batch, PartKind, Queued};
@@ -31,9 +31,6 @@ impl Batch {
 
     fn read_follower(&mut self, id: PartitionId, read: &Read<'_>) -> Result<ReplyKind, Forwarded> {
         let round = &mut self.round;
-        if !round.core.shared.allows(Feature::ReplicaReads) {
-            return Err(Forwarded::Version);
-        }
         if !suits_followers(read) || read.has_many_keys() {
             return Err(Forwarded::Command);
         }

@@ -14,7 +14,7 @@ use scatterhoard_command::{
     Command, Keys, OwnedCommand, keys_in_transaction, keys_of_read, keys_of_write,
 };
 use scatterhoard_resp::{Args, Encoder, Protocol, reply_length};
-use scatterhoard_ring::{DatabaseSlot, Feature, Slot, SlotRange};
+use scatterhoard_ring::{DatabaseSlot, Slot, SlotRange};
 use scatterhoard_store::{Division, MANY_KEYS_COUNT, Reply, UnixMillis};
 
 use super::{Batch, Intake, PartKind, Queued};
@@ -161,9 +161,7 @@ impl Batch {
     ) -> Queued {
         let (origin, database) = (self.round.context.origin, self.database);
         let slot = Plan::CrossSlot.slot(routes, request);
-        let (route, map) =
-            (routes.partition_of(DatabaseSlot { database, slot }), routes.cluster_map());
-        let (Some(route), Some(map)) = (route, map) else {
+        let Some(route) = routes.partition_of(DatabaseSlot { database, slot }) else {
             // The map says whether database 0 is sharded.
             self.intake = self.intake.max(Intake::OnePartition);
             return match origin {
@@ -195,11 +193,7 @@ impl Batch {
         if origin == Origin::AnyKey && effect == Effect::Writes && !self.add_fence() {
             return Queued::FinishFirst;
         }
-        // A node of an earlier version takes only one slot in each command.
-        let by_slot = !map.versions.allows(Feature::WholeRuns);
-        let is_local =
-            route.led().is_some() && self.lanes.iter().all(|it| it.partition != route.id);
-        if (is_local || !by_slot) && is_one_piece(request, route.slots) {
+        if is_one_piece(request, route.slots) {
             return self.route(routes, slot, Execution::InPartition, request, position);
         }
         if origin == Origin::Peer {
@@ -216,23 +210,17 @@ impl Batch {
             return Queued::FinishFirst;
         }
         (self.intake, self.round.tries_count) = (Intake::AnyPartition, 0);
-        self.add_pieces(routes, request, effect, by_slot);
+        self.add_pieces(routes, request, effect);
         self.intake = next_intake;
         Queued::Added
     }
 
-    fn add_pieces(
-        &mut self,
-        routes: &RoutingTable,
-        whole: Request<'_>,
-        effect: Effect,
-        by_slot: bool,
-    ) {
+    fn add_pieces(&mut self, routes: &RoutingTable, whole: Request<'_>, effect: Effect) {
         let database = self.database;
         let route_of = |slot| {
             routes.partition_of(DatabaseSlot { database, slot }).expect("a map has all slots")
         };
-        let group_of = |slot| if by_slot { slot } else { route_of(slot).slots.first() };
+        let group_of = |slot| route_of(slot).slots.first();
         let (shape, pieces) = match whole {
             Request::Command(args, command) => Words::new(args, command).divide(group_of),
             Request::Atomic(job) => transaction::divide(job, group_of),

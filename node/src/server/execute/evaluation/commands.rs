@@ -16,7 +16,7 @@ use crate::origin::Origin;
 use crate::outcome::ReplyKind;
 use crate::partition::admission::Admitted;
 use crate::pubsub::{Name, Scope};
-use crate::server::cursor::{CursorForm, cursor_number, parse_cursor};
+use crate::server::cursor::{cursor_number, parse_cursor};
 use crate::server::errors::put_error_reply;
 use crate::server::execute::local_read::{LocalRead, NotServed, View};
 
@@ -301,7 +301,7 @@ impl Evaluator<'_> {
                     )?,
                     ScanKind::Absent => (Cursor::START, Vec::new()),
                 };
-                put_page(out, cursor_number(next, CursorForm::of(&self.core.shared)), &keys);
+                put_page(out, cursor_number(next), &keys);
             }
             KeyspaceCommand::RandomKey => match self.random_key()? {
                 Some(key) => out.bulk(&key),

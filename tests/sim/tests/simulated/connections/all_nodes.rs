@@ -1,6 +1,5 @@
 //! `CONFIG SET requirepass` and `CLIENT PAUSE`: for all nodes on the any-key port, and for one on the cluster port.
 
-use scatterhoard_ring::ClusterVersion;
 use scatterhoard_sim::{Cluster, Port};
 
 use super::{SECOND, check};
@@ -105,13 +104,4 @@ fn a_pause_and_its_end_reach_all_nodes_except_from_the_cluster_port() {
     cluster.pause(3);
     let reply = cluster.send_once(1, "CLIENT PAUSE 100 WRITE");
     assert!(reply.starts_with("-ERR no answer from node n3"), "{reply}");
-}
-
-#[test]
-fn before_cluster_version_7_each_node_gets_its_own_command() {
-    let mut cluster = Cluster::builder(3).version_max(ClusterVersion::new(6)).build(8323);
-    assert_eq!(cluster.send_once(1, "CLIENT PAUSE 60000 WRITE"), "OK");
-    assert_eq!(pauses(&mut cluster), [true, false, false]);
-    assert_eq!(cluster.send_once(2, "CONFIG SET requirepass a"), "OK");
-    assert_eq!(passwords(&mut cluster), "-a-");
 }

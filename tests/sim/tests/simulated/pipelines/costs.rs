@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use scatterhoard_sim::{Cluster, Connection, Port};
 
-use super::{MS, VERSION_2, cluster, entries_count, in_version};
+use super::{MS, cluster, entries_count};
 use crate::databases::connect;
 
 /// The latency between nodes. A round trip takes longer than all other delays of a pipeline together.
@@ -24,7 +24,7 @@ enum Kind {
     Publishes,
     /// Ends a run in the sharded database, unless all keys have one slot.
     Fences,
-    /// Ends a run in the sharded database, and in cluster version 2.
+    /// Ends a run in the sharded database.
     ReadsAllKeys,
 }
 
@@ -164,16 +164,4 @@ fn in_the_default_order_reads_share_a_round_and_so_do_the_commands_for_one_parti
     cluster.wait_stable();
     let route = Route { prefix: "{k}", partitions_count: 1, ..route };
     check(&mut cluster, &route, |kind, _| !matches!(kind, Kind::Publishes | Kind::ReadsAllKeys));
-}
-
-#[test]
-fn pipelines_of_commands_with_one_key_cost_the_same_in_cluster_version_2() {
-    let has_one_key = |kind, commands: &str| {
-        !matches!(kind, Kind::Fences | Kind::ReadsAllKeys) && !commands.contains("MGET")
-    };
-    let (mut cluster, [_, follower, _]) = in_version(VERSION_2, 5404, 1);
-    for route in [unsharded(&mut cluster, follower, 1), sharded(&mut cluster)] {
-        check(&mut cluster, &route, has_one_key);
-        cluster.wait_stable();
-    }
 }

@@ -2,7 +2,6 @@
 
 use scatterhoard_node::AnyKeyOrder;
 use scatterhoard_replication::failpoints::Failpoint;
-use scatterhoard_ring::ClusterVersion;
 use scatterhoard_sim::{Cluster, Port};
 
 use super::{MOMENT, connect, overtakes_count, payloads, send, sharded, subscribe};
@@ -77,7 +76,7 @@ fn a_connection_or_the_cluster_declares_its_keys_independent_unless_the_order_is
     let orders =
         [(AnyKeyOrder::Auto, 0, 3), (AnyKeyOrder::Strict, 0, 0), (AnyKeyOrder::Partition, 3, 3)];
     for (order, undeclared, declared) in orders {
-        let (mut cluster, leaders) = sharded(ClusterVersion::LATEST, order, 5464);
+        let (mut cluster, leaders) = sharded(order, 5464);
         for (first, expected) in [
             ("CLIENT INDEPENDENT ON", declared),
             ("CLIENT INDEPENDENT ON\nCLIENT INDEPENDENT OFF", undeclared),

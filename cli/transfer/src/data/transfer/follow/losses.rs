@@ -58,7 +58,7 @@ impl Losses {
             Some(count) => count,
             None if may_evict_elsewhere(sink)? => {
                 warn(
-                    "the target may evict keys (--maxmemory), and HOARD.SAMPLE needs a permission or cluster version 6; \
+                    "the target may evict keys (--maxmemory), and HOARD.SAMPLE needs a permission; \
                      the cutover fails if keys are missing, also expired ones",
                 );
                 self.has_evicted = true;
