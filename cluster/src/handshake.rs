@@ -45,10 +45,10 @@ const REFUSED: u8 = 1;
 /// The bit in [`Hello::offers`] for TLS.
 pub(crate) const OFFER_TLS: u8 = 1;
 
-/// The bit in [`Hello::offers`] of a callee that needs the proof of a password. Release 0.1.5 also sets it as a caller.
+/// The bit in [`Hello::offers`] of a callee that needs the proof of a password.
 const ASKS_PASSWORD: u8 = 2;
 
-/// The bit in [`Hello::offers`] of a node without a secret that sends and takes the proofs of several passwords.
+/// The bit in [`Hello::offers`] of a node without a secret. Release 0.1.6 takes a peer without it for an older one.
 pub(crate) const SEVERAL_PASSWORDS: u8 = 4;
 
 /// The hash of a cluster name. Unlike the name, it has a fixed size.
@@ -96,10 +96,6 @@ impl Hello {
 
     pub(crate) fn asks_password(&self) -> bool {
         self.offers.is_some_and(|offers| offers & ASKS_PASSWORD != 0)
-    }
-
-    pub(crate) fn has_several_passwords(&self) -> bool {
-        self.offers.is_some_and(|offers| offers & SEVERAL_PASSWORDS != 0)
     }
 }
 
@@ -157,10 +153,8 @@ pub(crate) async fn connect(
     }
     let proofs = if own.has_secret || !peer.asks_password() {
         proof(secret, Role::Caller, statement).to_vec()
-    } else if peer.has_several_passwords() {
-        credentials.password_proofs(statement)
     } else {
-        proof(credentials.passwords.initial.as_ref(), Role::Caller, statement).to_vec()
+        credentials.password_proofs(statement)
     };
     write_packet(stream, &proofs).await?;
     read_response(stream).await?;
@@ -232,9 +226,7 @@ async fn check_caller(
     let packet = read_packet(stream).await?;
     let is_proved = match packet.payload.as_chunks() {
         (&[proof], []) if own.has_secret => is_proof(proof, secret, Role::Caller, statement),
-        (proofs @ [_, ..], []) if !own.has_secret => {
-            credentials.accepts(peer.node, proofs, statement)
-        }
+        (proofs @ [_, ..], []) if !own.has_secret => credentials.accepts(proofs, statement),
         _ => return Err(incompatible(SECRETS_DIFFER)),
     };
     if !is_proved {
@@ -376,7 +368,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::passwords::{OldMember, PeerPasswords};
+    use crate::passwords::PeerPasswords;
 
     fn hello_of(cluster: u128, node: u64) -> Hello {
         Hello {
@@ -462,7 +454,7 @@ mod tests {
     async fn a_release_before_the_last_one_is_rejected_in_both_directions() {
         for (other, is_accepted) in [
             ("0.1.0", false),
-            ("0.1.4", false),
+            ("0.1.5", false),
             (LAST_RELEASE, true),
             ("0.1.10", true),
             ("1.0.0", true),
@@ -518,21 +510,20 @@ mod tests {
         assert_eq!(callee.unwrap_err(), format!("refused: {text}"));
     }
 
-    /// Each letter is a password, and the first is the initial one.
+    /// Each letter is a password.
     fn credentials(proved: &str, accepted: &str) -> Credentials<'static> {
         let parse =
             |text: &str| Vec::from_iter(text.bytes().map(|it| Secret::parse(&[it]).unwrap()));
-        let initial = parse(proved).into_iter().next();
-        let passwords = PeerPasswords { initial, proved: parse(proved), accepted: parse(accepted) };
+        let passwords = PeerPasswords { proved: parse(proved), accepted: parse(accepted) };
         Credentials { passwords: passwords.into(), ..Credentials::default() }
     }
 
-    /// Returns true if node 2 accepts node 1. `offers` are those of the callee.
-    async fn is_accepted(caller: Credentials<'_>, offers: u8, callee: Credentials<'_>) -> bool {
+    /// Returns true if node 2 accepts node 1.
+    async fn is_accepted(caller: Credentials<'_>, callee: Credentials<'_>) -> bool {
         let (left, right) = tokio::io::duplex(4096);
         let (mut left, mut right): (BoxStream, BoxStream) = (Box::new(left), Box::new(right));
         let target = DialTarget { node: NodeId::new(2), class: ConnectionClass::Control };
-        let (one, two) = (hello_of(5, 1), Hello { offers: Some(offers), ..hello_of(5, 2) });
+        let (one, two) = (hello_of(5, 1), hello_of(5, 2));
         let (called, accepted) = tokio::join!(
             connect(&mut left, &one, target, caller),
             accept(&mut right, &two, callee)
@@ -543,34 +534,15 @@ mod tests {
 
     #[tokio::test]
     async fn a_caller_needs_one_of_the_accepted_passwords() {
-        for (proved, offers, accepted, expected) in [
-            ("", SEVERAL_PASSWORDS, "", true),
-            ("a", SEVERAL_PASSWORDS, "", true),
-            ("", SEVERAL_PASSWORDS, "a", false),
-            ("ab", SEVERAL_PASSWORDS, "cd", false),
-            ("ab", SEVERAL_PASSWORDS, "cb", true),
-            // Release 0.1.5 gets only the initial password.
-            ("ab", 0, "a", true),
-            ("ab", 0, "b", false),
+        for (proved, accepted, expected) in [
+            ("", "", true),
+            ("a", "", true),
+            ("", "a", false),
+            ("ab", "cd", false),
+            ("ab", "cb", true),
         ] {
-            let result = is_accepted(credentials(proved, ""), offers, credentials("", accepted));
+            let result = is_accepted(credentials(proved, ""), credentials("", accepted));
             assert_eq!(result.await, expected, "{proved} to {accepted}");
-        }
-    }
-
-    #[tokio::test]
-    async fn only_members_of_0_1_5_need_no_current_password() {
-        for (proved, (node, old_member), expected) in [
-            ("", (1, OldMember::Open), true),
-            ("", (1, OldMember::Asking), false),
-            ("a", (1, OldMember::Asking), true),
-            ("a", (3, OldMember::Open), false),
-            ("a", (3, OldMember::Asking), false),
-        ] {
-            let old_members = [(NodeId::new(node), old_member)].into();
-            let callee = Credentials { old_members, ..credentials("a", "b") };
-            let result = is_accepted(credentials(proved, ""), SEVERAL_PASSWORDS, callee);
-            assert_eq!(result.await, expected, "{proved} with {old_member:?} {node}");
         }
     }
 

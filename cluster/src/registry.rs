@@ -1,6 +1,6 @@
 //! State that all connections of a node share: its identity, the open connections, and their tasks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -19,7 +19,7 @@ use crate::connection::{CloseReason, KeepAlive, PING_TICKS, UNRESPONSIVE_TICKS};
 use crate::handshake::{HandshakeError, Hello, NameHash, OFFER_TLS, SEVERAL_PASSWORDS};
 use crate::log_limiter::LogLimiter;
 use crate::outbound::Outbound;
-use crate::passwords::{Credentials, OldMember, PeerPasswords};
+use crate::passwords::{Credentials, PeerPasswords};
 use crate::peer_tls::{Authenticated, PeerTls};
 use crate::refusals::Refusals;
 use crate::tasks::Tasks;
@@ -83,7 +83,6 @@ struct ConnectedPeer {
     ip: IpAddr,
     cluster: ClusterId,
     asks_password: bool,
-    has_several_passwords: bool,
     keep_alive: Arc<KeepAlive>,
 }
 
@@ -158,29 +157,7 @@ impl Registry {
 
     pub(crate) fn credentials(&self) -> Credentials<'_> {
         let passwords = Arc::clone(&self.passwords.read());
-        let mut credentials = Credentials { passwords, ..self.secret.as_ref().into() };
-        if credentials.asks_password() {
-            credentials.old_members = self.old_members();
-        }
-        credentials
-    }
-
-    /// A member has named its cluster, or this node calls it by its id. Others were only found at an address.
-    fn old_members(&self) -> BTreeMap<NodeId, OldMember> {
-        let named = BTreeSet::from_iter(self.outbound.read().keys().map(|it| it.node));
-        let is_old_member = |it: &&ConnectedPeer| {
-            matches!(it.role, Role::Caller)
-                && !it.has_several_passwords
-                && (it.cluster.number() != 0 || named.contains(&it.node))
-        };
-        let kind =
-            |it: &ConnectedPeer| if it.asks_password { OldMember::Asking } else { OldMember::Open };
-        self.connections
-            .lock()
-            .values()
-            .filter(is_old_member)
-            .map(|it| (it.node, kind(it)))
-            .collect()
+        Credentials { secret: self.secret.as_ref(), passwords }
     }
 
     pub(crate) fn has_asked_password(&self, node: NodeId) -> bool {
@@ -280,7 +257,6 @@ impl Registry {
             ip: addr.ip().to_canonical(),
             cluster,
             asks_password: hello.asks_password(),
-            has_several_passwords: hello.has_several_passwords(),
             keep_alive,
         };
         self.connections.lock().insert(number, peer);

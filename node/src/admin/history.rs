@@ -112,9 +112,9 @@ impl Counters {
         Sample {
             time_ms: wall.millis(),
             operations: rate(|it| it.operations),
-            forwarded: Some(rate(|it| it.forwarded)),
-            replica_reads: Some(rate(|it| it.replica_reads)),
-            forwarded_replica_reads: Some(rate(|it| it.forwarded_replica_reads)),
+            forwarded: rate(|it| it.forwarded),
+            replica_reads: rate(|it| it.replica_reads),
+            forwarded_replica_reads: rate(|it| it.forwarded_replica_reads),
             p99_usec: durations
                 .iter()
                 .any(|&it| it > 0)
@@ -156,7 +156,7 @@ mod tests {
         let samples = history.after(0);
         assert_eq!(samples.len(), 2);
         assert_eq!((samples[0].operations, samples[0].p99_usec), (20.0, Some(128)));
-        assert_eq!((samples[0].forwarded, samples[1].forwarded), (Some(10.0), Some(0.0)));
+        assert_eq!((samples[0].forwarded, samples[1].forwarded), (10.0, 0.0));
         assert_eq!((samples[0].errors, samples[0].in_doubt), (0.0, 0.2));
         assert_eq!((samples[1].operations, samples[1].p99_usec), (0.0, None));
         assert_eq!(history.after(5000), samples[1..]);

@@ -1,7 +1,7 @@
 //! The HTTP interface of a node as types: nodes write the responses, and `hoard` reads them.
 //!
 //! The reader may have another release than the node. So unknown fields are ignored, each enum has a variant for unknown
-//! words, and a field that release 0.1.0 lacks is an `Option` or has a default.
+//! words, and a field that the last release lacks is an `Option` or has a default. `hoard import` reads the status of every release.
 //!
 //! The doc comments of the types, their fields and the operations are the descriptions in `openapi.json`. After a change,
 //! run `cargo run -p scatterhoard-api --example openapi`.

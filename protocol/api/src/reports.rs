@@ -61,10 +61,8 @@ pub struct Statistics {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "CompressionStatus"))]
     pub compression: Option<CompressionStatus>,
-    /// `used_memory` of `INFO`: `data_bytes` with logs and other overhead. Missing before release 0.1.6.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schemars(with = "u64"))]
-    pub used_bytes: Option<u64>,
+    /// `used_memory` of `INFO`: `data_bytes` with logs and other overhead.
+    pub used_bytes: u64,
     /// Memory of the process.
     pub resident_bytes: u64,
     /// Number of commands.
@@ -76,14 +74,10 @@ pub struct Statistics {
     pub hits: u64,
     /// Reads of a key that does not exist.
     pub misses: u64,
-    /// Hits of its own clients, as in `INFO` on the any-key port. Missing before release 0.1.6.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schemars(with = "u64"))]
-    pub client_hits: Option<u64>,
-    /// Misses of its own clients. Missing before release 0.1.6.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schemars(with = "u64"))]
-    pub client_misses: Option<u64>,
+    /// Hits of its own clients, as in `INFO` on the any-key port.
+    pub client_hits: u64,
+    /// Misses of its own clients.
+    pub client_misses: u64,
     /// For other amounts of memory. Missing without `maxmemory` or with the policy `noeviction`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "HitRatioEstimate"))]
@@ -94,10 +88,8 @@ pub struct Statistics {
     pub expired_keys: u64,
     /// Number of error replies by their first word.
     pub errors: BTreeMap<String, u64>,
-    /// Reads that went to a leader although their clients accept followers, by the reason. Missing before release 0.1.6.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schemars(with = "BTreeMap<String, u64>"))]
-    pub forwarded_replica_reads: Option<BTreeMap<String, u64>>,
+    /// Reads that went to a leader although their clients accept followers, by the reason.
+    pub forwarded_replica_reads: BTreeMap<String, u64>,
     /// Bytes from clients.
     pub received_bytes: u64,
     /// Bytes to clients.
@@ -136,18 +128,15 @@ pub struct Sample {
     /// Rate of commands.
     #[cfg_attr(feature = "openapi", schemars(range(min = 0)))]
     pub operations: f32,
-    /// Rate of the commands that the member has forwarded to a leader. Missing in release 0.1.4 and earlier ones.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schemars(with = "f32", range(min = 0)))]
-    pub forwarded: Option<f32>,
-    /// Rate of the reads that the member has answered from its followers. Missing in release 0.1.5 and earlier ones.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schemars(with = "f32", range(min = 0)))]
-    pub replica_reads: Option<f32>,
-    /// Rate of the reads that it has forwarded although their clients accept followers. Missing in the same releases.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[cfg_attr(feature = "openapi", schemars(with = "f32", range(min = 0)))]
-    pub forwarded_replica_reads: Option<f32>,
+    /// Rate of the commands that the member has forwarded to a leader.
+    #[cfg_attr(feature = "openapi", schemars(range(min = 0)))]
+    pub forwarded: f32,
+    /// Rate of the reads that the member has answered from its followers.
+    #[cfg_attr(feature = "openapi", schemars(range(min = 0)))]
+    pub replica_reads: f32,
+    /// Rate of the reads that it has forwarded although their clients accept followers.
+    #[cfg_attr(feature = "openapi", schemars(range(min = 0)))]
+    pub forwarded_replica_reads: f32,
     /// 99 % of the commands took at most this time, with a precision of a factor of two. Null: no commands.
     pub p99_usec: Option<u64>,
     /// Rate of reads of a key that exists.
@@ -286,7 +275,7 @@ pub struct Client {
     pub received_bytes: u64,
     /// Bytes to the client.
     pub sent_bytes: u64,
-    /// Only the first client of the list with this `name` and `library` has it. Missing before release 0.1.6.
+    /// Only the first client of the list with this `name` and `library` has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "ClientGroup"))]
     pub group: Option<ClientGroup>,

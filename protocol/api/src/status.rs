@@ -218,11 +218,11 @@ pub struct Problem {
     pub level: Level,
     /// The description for people. Its wording may change.
     pub text: String,
-    /// Name of the member that has the problem. Missing if it has no single one, and before release 0.1.6.
+    /// Name of the member that has the problem. Missing if it has no single one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "String"))]
     pub member: Option<String>,
-    /// The remedy, in sentences that lead to `command`. Missing if `text` has it, and before release 0.1.6.
+    /// The remedy, in sentences that lead to `command`. Missing if `text` has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "openapi", schemars(with = "String"))]
     pub advice: Option<String>,

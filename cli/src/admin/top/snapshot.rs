@@ -119,14 +119,14 @@ impl Member {
 
 /// A blocking command counts again when it is woken, so the share is limited.
 fn forwarded_percent(sample: &Sample) -> Option<f64> {
-    let forwarded = sample.forwarded.filter(|_| sample.operations > 0.0)?;
-    Some(f64::from(100.0 * forwarded / sample.operations).min(100.0))
+    (sample.operations > 0.0)
+        .then(|| f64::from(100.0 * sample.forwarded / sample.operations).min(100.0))
 }
 
 /// The share of the reads for followers that they have answered.
 fn replica_percent(sample: &Sample) -> Option<f64> {
-    let answered = sample.replica_reads?;
-    let all = answered + sample.forwarded_replica_reads?;
+    let answered = sample.replica_reads;
+    let all = answered + sample.forwarded_replica_reads;
     (all > 0.0).then(|| f64::from(100.0 * answered / all))
 }
 

@@ -9,7 +9,7 @@ use scatterhoard_ring::{Database, Generation, PartitionId, ReplicaId, Slot};
 use scatterhoard_wire::field::{Field, Optional, Reader, Rest};
 use scatterhoard_wire::layout;
 
-use super::{CommandTime, Response, version_1};
+use super::{CommandTime, Response};
 use crate::outcome::{ErrorKind, Outcome, ReplyKind};
 use crate::peer::fence::Fence;
 use crate::peer::foreign::Foreign;
@@ -48,8 +48,6 @@ layout! {
 
     /// An [`Outcome`]. The number 4 is [`CONTINUED`].
     enum Status {
-        /// A reply in the form of [`version_1`]. Release 0.1.5 sends it before it has a cluster map.
-        Untyped = 0,
         NotDone = 1,
         InDoubt = 2,
         Cancelled = 3,
@@ -163,7 +161,7 @@ impl ForwardResponse {
                     times.push(CommandTime { request, command, usec });
                 }
                 Status::Position { partition, position } => positions.push((partition, position)),
-                _ => replies.push((status.outcome(reply)?, response.slice_ref(reply))),
+                _ => replies.push((status.outcome()?, response.slice_ref(reply))),
             }
         }
         replies.resize(count, (Outcome::NotDone, Bytes::new()));
@@ -185,9 +183,8 @@ impl Status {
         }
     }
 
-    fn outcome(self, reply: &[u8]) -> Option<Outcome> {
+    fn outcome(self) -> Option<Outcome> {
         Some(match self {
-            Self::Untyped => version_1::outcome_of(reply),
             Self::Value => Outcome::Done(ReplyKind::Value),
             Self::Null => Outcome::Done(ReplyKind::Null),
             Self::Zero => Outcome::Done(ReplyKind::Zero),
@@ -242,15 +239,5 @@ mod tests {
             assert_eq!(ForwardResponse::decode(&encoded, 1).unwrap().0.replies[0].0, outcome);
             assert_eq!(ForwardResponse::decode(&encoded.slice(..encoded.len() - 1), 1), None);
         }
-    }
-
-    #[test]
-    fn an_untyped_reply_gets_its_outcome_from_its_text() {
-        let response = Bytes::from_static(b"\0\0\0\0\x09-BUSY x\r\n");
-        let busy = Outcome::Done(ReplyKind::Error(ErrorKind::Busy));
-        assert_eq!(
-            ForwardResponse::decode(&response, 1).unwrap().0.replies,
-            [(busy, "-BUSY x\r\n".into())]
-        );
     }
 }

@@ -50,8 +50,9 @@ pub fn run(args: &RestoreOptions) -> anyhow::Result<ExitCode> {
     }
     if args.users {
         let restore_users =
-            || users::restore(&mut restore.destination.reopen()?, restore.manifest.users()?);
-        restore_users().context("the keys are restored, but not all users")?;
+            || users::restore(&mut restore.destination.reopen()?, &restore.manifest.users()?);
+        restore_users()
+            .context("the keys are restored, but the restore of the users has failed")?;
     } else if !restore.manifest.users.is_empty() {
         print_text("the users are not restored without --users\n");
     }
@@ -174,7 +175,6 @@ impl<'a> Restore<'a> {
         if self.args.users && !self.manifest.users.is_empty() {
             reply::success(target.call(&[b"ACL", b"DELUSER", &unused])?)
                 .context("the target rejects changes of users")?;
-            reply::success(target.call(&[b"ACL", b"WHOAMI"])?).context("ACL WHOAMI failed")?;
             // The rule is invalid, so it creates no user.
             if let Value::Error(text) = target.call(&[b"ACL", b"SETUSER", &unused, b"invalid"])? {
                 ensure!(!reply::has_refusal(&text), "the target rejects changes of users: {text}");

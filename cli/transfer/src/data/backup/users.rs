@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 
 use super::manifest::User;
-use crate::data::transfer::report::{counted, quoted};
+use crate::data::transfer::report::counted;
 use crate::data::transfer::{Target, reply};
 use crate::print_text;
 
@@ -11,24 +11,12 @@ use crate::print_text;
 const REQUIREPASS_RULE: &[u8] = b"#********";
 
 /// Sends all users in one command, because each change of the cluster carries all its users.
-pub(super) fn restore(target: &mut Target, users: Vec<User>) -> anyhow::Result<()> {
+pub(super) fn restore(target: &mut Target, users: &[User]) -> anyhow::Result<()> {
     let count = users.len() as u64;
-    // Release 0.1.5 accepts only one user in a command. For other refusals, this finds the user to name.
-    if count > 0 && reply::success(target.call(&command(&users))?).is_err() {
-        restore_singly(target, users)?;
+    if count > 0 {
+        reply::success(target.call(&command(users))?).context("the target rejected the users")?;
     }
     print_text(&format!("restored {}\n", counted(count, "user", "users")));
-    Ok(())
-}
-
-/// The user of the connection comes last, because it may lose its permissions.
-fn restore_singly(target: &mut Target, mut users: Vec<User>) -> anyhow::Result<()> {
-    let own = reply::bytes(target.call(&[b"ACL", b"WHOAMI"])?).context("ACL WHOAMI failed")?;
-    users.sort_by_key(|user| user.name == own);
-    for user in &users {
-        reply::success(target.call(&command(std::slice::from_ref(user)))?)
-            .with_context(|| format!("the target rejected the user {}", quoted(&user.name)))?;
-    }
     Ok(())
 }
 

@@ -160,7 +160,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Lets a node execute commands for different partitions side by side. Release 0.1.5 refuses that, and does it anyway.
+    /// Lets a node execute commands for different partitions side by side. A refusal only costs speed.
     pub(super) fn declare_independence(&mut self) -> Result<(), Failure> {
         self.send(&Pipeline::of(&[b"CLIENT", b"INDEPENDENT", b"ON"])).map(drop)
     }

@@ -41,10 +41,9 @@ async function update(path, draw, showError) {
   });
 }
 
-/** The clients of a member with the totals that each stands for. An earlier release has only those of single clients. */
+/** The clients of a member with the totals that each stands for. */
 function withTotals({ report = [] }) {
-  const hasGroups = report.some((it) => it.group);
-  return report.map((it) => ({ ...it, totals: hasGroups ? (it.group ?? {}) : { ...it, connections_count: 1 } }));
+  return report.map((it) => ({ ...it, totals: it.group ?? {} }));
 }
 
 function drawClients(entries) {

@@ -40,15 +40,15 @@ function fullest(reports) {
 /** The reasons why followers have forwarded reads, each with its count. The most frequent one is first. */
 function forwardingReasons(reports) {
   const counts = new Map();
-  for (const [reason, number] of reports.flatMap((it) => Object.entries(it.forwarded_replica_reads ?? {}))) {
+  for (const [reason, number] of reports.flatMap((it) => Object.entries(it.forwarded_replica_reads))) {
     if (number > 0) counts.set(reason, (counts.get(reason) ?? 0) + number);
   }
   return [...counts].toSorted((a, b) => b[1] - a[1]);
 }
 
 function replicaShare(samples) {
-  const answered = sum(samples, (it) => it.replica_reads ?? 0);
-  return ratio(answered, answered + sum(samples, (it) => it.forwarded_replica_reads ?? 0));
+  const answered = sum(samples, (it) => it.replica_reads);
+  return ratio(answered, answered + sum(samples, (it) => it.forwarded_replica_reads));
 }
 
 // `value` reads one sample. `figure` and `detail` get the newest sample and the statistics of each member, and the status.
@@ -73,7 +73,7 @@ const MAIN_METRICS = [
       ),
     ],
     detail: ({ reports }) =>
-      `${count(sum(reports, (it) => it.client_hits ?? it.hits))} hits, ${count(sum(reports, (it) => it.client_misses ?? it.misses))} misses`,
+      `${count(sum(reports, (it) => it.client_hits))} hits, ${count(sum(reports, (it) => it.client_misses))} misses`,
   },
   {
     title: "Latency",
@@ -114,13 +114,13 @@ const OTHER_METRICS = [
   },
   {
     title: "Forwarded to a leader",
-    value: (it) => ratio(it.forwarded ?? 0, it.operations),
+    value: (it) => ratio(it.forwarded, it.operations),
     format: percent,
     max: 100,
     figure: ({ now }) => [
       ifKnown(
         ratio(
-          sum(now, (it) => it.forwarded ?? 0),
+          sum(now, (it) => it.forwarded),
           sum(now, (it) => it.operations),
         ),
         percent,

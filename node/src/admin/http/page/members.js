@@ -19,7 +19,7 @@ function dataOf({ data_bytes: used, data_bytes_max: limit }) {
 }
 
 function processOf({ resident_bytes: resident, used_bytes: used }) {
-  const title = `In INFO: used_memory_rss ${count(resident)}, used_memory ${ifKnown(used, count)}`;
+  const title = `In INFO: used_memory_rss ${count(resident)}, used_memory ${count(used)}`;
   return element("span", { title }, bytes(resident));
 }
 
