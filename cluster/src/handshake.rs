@@ -8,11 +8,11 @@
 //!
 //! A node without a secret may ask for a [password](crate::passwords) instead.
 
-use std::cmp::Ordering::{Greater, Less};
+use std::cmp::Ordering::{Equal, Greater, Less};
 use std::io;
 
 use bytes::{Buf, BufMut};
-use scatterhoard_ring::{ClusterId, LAST_RELEASE, NodeId, cmp_last_release};
+use scatterhoard_ring::{ClusterId, ClusterVersion, LAST_RELEASE, NodeId, cmp_last_release};
 use scatterhoard_wire::field::{Field, Reader, Trailing, Writer};
 use scatterhoard_wire::layout;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -132,7 +132,10 @@ pub(crate) async fn connect(
         welcome.split_last_chunk::<PROOF_BYTES>().ok_or_else(too_short)?;
     let peer = Hello::decode(welcome)
         .ok_or_else(|| HandshakeError::RefusedLocally("malformed welcome".to_owned()))?;
-    if let Some(reason) = rejection_reason(own, &peer) {
+    let version = credentials.version.filter(|_| is_version_checked(Role::Caller, peer.cluster));
+    if let Some(reason) =
+        rejection_reason(own, &peer).or_else(|| version_conflict(&own.build, &peer.build, version?))
+    {
         // An old release has accepted the hello. Without a failed proof, it would not know that a cluster expects it, and
         // might create its own.
         if peer.cluster.number() == 0 {
@@ -208,7 +211,9 @@ async fn check_caller(
     }
     let (target, peer) = <(DialTarget, Hello)>::decode(&hello.payload[..])
         .ok_or_else(|| rejected("malformed hello"))?;
-    if let Some(reason) = rejection_reason(&peer, own) {
+    if let Some(reason) = rejection_reason(&peer, own)
+        .or_else(|| version_conflict(&own.build, &peer.build, credentials.version?))
+    {
         return Err(incompatible(&reason));
     }
     if target.node.number() != 0 && target.node != own.node {
@@ -248,10 +253,31 @@ pub fn is_other_cluster(reason: &str) -> bool {
     reason.starts_with(OTHER_CLUSTER)
 }
 
-/// As [`is_other_cluster`], if one of the two nodes has a release before the last one.
+/// As [`is_other_cluster`], if one of the two nodes has a release that cannot run beside the other.
 #[must_use]
 pub fn is_old_release(reason: &str) -> bool {
     reason.starts_with(OLD_RELEASE)
+}
+
+/// Reason why a node of the release `own` must not be a member beside one of the release `other`, in a cluster of this version.
+/// Only the later release knows this rule.
+pub(crate) fn version_conflict(own: &str, other: &str, version: ClusterVersion) -> Option<String> {
+    let is_conflict = version < ClusterVersion::RELEASED
+        && cmp_last_release(other) == Some(Equal)
+        && cmp_last_release(own) == Some(Greater);
+    is_conflict.then(|| {
+        format!(
+            "{OLD_RELEASE}{other} cannot run beside {own} at cluster version {version}: run `hoard upgrade` while all members \
+             have {other}, or, with persistence, change the release of all nodes at once"
+        )
+    })
+}
+
+/// Returns false if a member in this role ignores a [`version_conflict`] with a node of this cluster.
+///
+/// It still calls a node that starts. That then knows that a cluster expects it, calls back, and gets the reason.
+pub(crate) fn is_version_checked(role: Role, cluster: ClusterId) -> bool {
+    matches!(role, Role::Callee) || cluster.number() != 0
 }
 
 /// Reason why two nodes must not connect, if there is one. Both ends use the same rules and texts, so the
@@ -466,6 +492,44 @@ mod tests {
                 assert_eq!(result.is_ok(), is_accepted, "{other}: {result:?}");
                 let advice = format!("upgrade all nodes to {LAST_RELEASE} first");
                 assert!(result.err().is_none_or(|it| it.contains(other) && it.contains(&advice)));
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_member_below_the_released_version_rejects_the_last_release() {
+        let own = Hello { build: env!("CARGO_PKG_VERSION").to_owned(), ..hello_of(5, 1) };
+        for (version, build, cluster, calls, is_called) in [
+            (Some(6), LAST_RELEASE, 5, false, false),
+            (Some(6), LAST_RELEASE, 0, true, false),
+            (Some(6), env!("CARGO_PKG_VERSION"), 5, true, true),
+            (Some(7), LAST_RELEASE, 5, true, true),
+            (None, LAST_RELEASE, 5, true, true),
+        ] {
+            let peer = Hello { build: build.to_owned(), ..hello_of(cluster, 2) };
+            let own = (&own, version.map(ClusterVersion::new));
+            for (caller, callee, expected) in
+                [(own, (&peer, None), calls), ((&peer, None), own, is_called)]
+            {
+                let (left, right) = tokio::io::duplex(4096);
+                let (mut left, mut right): (BoxStream, BoxStream) =
+                    (Box::new(left), Box::new(right));
+                let target = DialTarget { node: NodeId::new(0), class: ConnectionClass::Control };
+                let at = |version| Credentials { version, ..Credentials::default() };
+                let (result, _) = tokio::join!(
+                    async move { connect(&mut left, caller.0, target, at(caller.1)).await },
+                    accept(&mut right, callee.0, at(callee.1))
+                );
+                match result {
+                    Ok(_) => assert!(expected, "{version:?} {build} {cluster}"),
+                    Err(HandshakeError::RefusedByPeer(it) | HandshakeError::RefusedLocally(it)) => {
+                        assert!(
+                            !expected && is_old_release(&it) && it.contains("`hoard upgrade`"),
+                            "{it}"
+                        );
+                    }
+                    Err(error) => panic!("{error}"),
+                }
             }
         }
     }

@@ -217,7 +217,7 @@ impl Outbound {
         let keep_alive = Arc::new(KeepAlive::new(self.closed.child_token()));
         let number =
             shared.add_connection(Role::Caller, &peer, self.key.addr, Arc::clone(&keep_alive));
-        shared.record_callee(self.key.addr, peer.node);
+        shared.record_callee(self.key.addr, &peer);
         debug!(node = %peer.node, addr = %self.key.addr, class = ?self.key.class, "peer connected");
         let replacement = RarelyReady::new(Box::pin(self.open_replacement(&keep_alive, shared)));
         let (reason, next) = tokio::select! {

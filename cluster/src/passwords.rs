@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use scatterhoard_ring::ClusterVersion;
+
 use crate::Secret;
 use crate::auth::{PROOF_BYTES, Proof, Role, Statement, constant_time_eq, proof};
 
@@ -20,12 +22,14 @@ pub struct PeerPasswords {
     pub accepted: Vec<Secret>,
 }
 
-/// Everything with which one handshake is authenticated.
+/// Everything besides the hellos that decides about one handshake.
 #[derive(Default)]
 pub(crate) struct Credentials<'a> {
     pub(crate) secret: Option<&'a Secret>,
     /// Unused with a secret.
     pub(crate) passwords: Arc<PeerPasswords>,
+    /// The active version of this node's cluster. `None` until it is a member.
+    pub(crate) version: Option<ClusterVersion>,
 }
 
 impl<'a> From<Option<&'a Secret>> for Credentials<'a> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use scatterhoard_ring::{ClusterId, NodeId};
+use scatterhoard_ring::{ClusterId, ClusterVersion, NodeId};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -159,6 +159,20 @@ impl Peers {
     /// Sets the cluster that this node created or joined. Connections to other clusters are closed.
     pub fn set_cluster(&self, cluster: ClusterId) {
         self.0.set_cluster(cluster);
+    }
+
+    /// Sets the active version of the cluster of which this node is a member. Below [`ClusterVersion::RELEASED`], nodes of the
+    /// last release are refused, and their connections are closed. A lower version than before has no effect.
+    pub fn set_version(&self, active: ClusterVersion) {
+        self.0.set_version(active);
+    }
+
+    /// The reason why this node, as a member of a cluster of this version, would refuse the one that it has called at this address.
+    ///
+    /// A node that starts asks this instead of refusing, so it notices when the cluster is upgraded.
+    #[must_use]
+    pub fn version_conflict_at(&self, addr: SocketAddr, active: ClusterVersion) -> Option<String> {
+        self.0.version_conflict_at(addr, active)
     }
 
     /// Sets the timers that safety depends on, as a text in the same form on all nodes; at most 64 bytes
@@ -329,7 +343,7 @@ impl Peers {
     /// The process that has last accepted a connection at this address. A process may have several addresses.
     #[must_use]
     pub fn node_at(&self, addr: SocketAddr) -> Option<NodeId> {
-        self.0.callees.lock().get(&addr).copied()
+        self.0.callees.lock().get(&addr).map(|it| it.0)
     }
 
     /// The last member of an incompatible cluster that has contacted this node.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
-use scatterhoard_ring::{ClusterId, NodeId};
+use scatterhoard_ring::{ClusterId, ClusterVersion, NodeId};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -16,7 +16,10 @@ use tracing::{debug, warn};
 
 use crate::auth::Role;
 use crate::connection::{CloseReason, KeepAlive, PING_TICKS, UNRESPONSIVE_TICKS};
-use crate::handshake::{HandshakeError, Hello, NameHash, OFFER_TLS, SEVERAL_PASSWORDS};
+use crate::handshake::{
+    HandshakeError, Hello, NameHash, OFFER_TLS, SEVERAL_PASSWORDS, is_version_checked,
+    version_conflict,
+};
 use crate::log_limiter::LogLimiter;
 use crate::outbound::Outbound;
 use crate::passwords::{Credentials, PeerPasswords};
@@ -62,14 +65,16 @@ pub(crate) struct Registry {
     build: String,
     /// Cluster and timers, which are known only some time after the start.
     cluster_and_timers: RwLock<(ClusterId, String)>,
+    /// The highest version that was active in the cluster since this node is a member.
+    version: Mutex<Option<ClusterVersion>>,
     outbound: RwLock<BTreeMap<LinkKey, Arc<Outbound>>>,
     connections: Mutex<BTreeMap<u64, ConnectedPeer>>,
     /// Ticks since data was last received on a connection to each node, or since the first attempt to connect to it.
     /// Connections from that node do not count: a firewall may block only the other direction.
     missed_ticks: Mutex<BTreeMap<NodeId, u32>>,
     refusals: Mutex<Refusals>,
-    /// The last process that has accepted a connection at each address.
-    pub(crate) callees: Mutex<BTreeMap<SocketAddr, NodeId>>,
+    /// The last process that has accepted a connection at each address, with its release.
+    pub(crate) callees: Mutex<BTreeMap<SocketAddr, (NodeId, String)>>,
     connections_count: AtomicU64,
     nonces_count: AtomicU64,
     one_ways_count: AtomicU64,
@@ -82,6 +87,7 @@ struct ConnectedPeer {
     node: NodeId,
     ip: IpAddr,
     cluster: ClusterId,
+    build: String,
     asks_password: bool,
     keep_alive: Arc<KeepAlive>,
 }
@@ -116,6 +122,7 @@ impl Registry {
             node: identity.node,
             build: identity.build,
             cluster_and_timers: RwLock::new((identity.cluster, String::new())),
+            version: Mutex::default(),
             outbound: RwLock::default(),
             connections: Mutex::default(),
             missed_ticks: Mutex::default(),
@@ -157,7 +164,7 @@ impl Registry {
 
     pub(crate) fn credentials(&self) -> Credentials<'_> {
         let passwords = Arc::clone(&self.passwords.read());
-        Credentials { secret: self.secret.as_ref(), passwords }
+        Credentials { secret: self.secret.as_ref(), passwords, version: *self.version.lock() }
     }
 
     pub(crate) fn has_asked_password(&self, node: NodeId) -> bool {
@@ -187,12 +194,12 @@ impl Registry {
         self.refusals.lock().record(addr, outcome, Instant::now());
     }
 
-    pub(crate) fn record_callee(&self, addr: SocketAddr, node: NodeId) {
+    pub(crate) fn record_callee(&self, addr: SocketAddr, hello: &Hello) {
         let mut callees = self.callees.lock();
         if callees.len() >= OUTBOUND_COUNT_MAX {
             callees.clear();
         }
-        callees.insert(addr, node);
+        callees.insert(addr, (hello.node, hello.build.clone()));
     }
 
     pub(crate) fn refused_since(&self, addr: SocketAddr) -> Option<Instant> {
@@ -210,6 +217,28 @@ impl Registry {
                 connected.keep_alive.closed.cancel();
             }
         }
+    }
+
+    pub(crate) fn set_version(&self, active: ClusterVersion) {
+        let connections = self.connections.lock();
+        let mut version = self.version.lock();
+        *version = Some(active).max(*version);
+        connections.values().for_each(|it| self.close_if_conflicting(it, *version));
+    }
+
+    fn close_if_conflicting(&self, peer: &ConnectedPeer, version: Option<ClusterVersion>) {
+        let version = version.filter(|_| is_version_checked(peer.role, peer.cluster));
+        if version.and_then(|it| version_conflict(&self.build, &peer.build, it)).is_some() {
+            peer.keep_alive.closed.cancel();
+        }
+    }
+
+    pub(crate) fn version_conflict_at(
+        &self,
+        addr: SocketAddr,
+        active: ClusterVersion,
+    ) -> Option<String> {
+        version_conflict(&self.build, &self.callees.lock().get(&addr)?.1, active)
     }
 
     pub(crate) fn set_timers(&self, timers: &str) {
@@ -256,10 +285,15 @@ impl Registry {
             node,
             ip: addr.ip().to_canonical(),
             cluster,
+            build: hello.build.clone(),
             asks_password: hello.asks_password(),
             keep_alive,
         };
-        self.connections.lock().insert(number, peer);
+        let mut connections = self.connections.lock();
+        // This node may have become a member during the handshake.
+        self.close_if_conflicting(&peer, *self.version.lock());
+        connections.insert(number, peer);
+        drop(connections);
         if matches!(role, Role::Caller) {
             // The handshake was an answer.
             self.missed_ticks.lock().insert(node, 0);

@@ -38,6 +38,10 @@ impl ClusterVersion {
     /// The lowest version at which this release runs: the first one with data folders.
     pub const OLDEST: Self = Self(2);
 
+    /// The highest version of the [last release](LAST_RELEASE). In a cluster below it, nodes of that release omit messages on which
+    /// this one relies, such as the written ends of their files. So they are refused there.
+    pub const RELEASED: Self = Self(7);
+
     /// The highest version of this release. Versions 1 to 7 are released and final, so a new [`Feature`] belongs to this one.
     pub const LATEST: Self = Self(8);
 

@@ -98,6 +98,23 @@ pub(crate) async fn start_with_folder(core: &Arc<ControlContext>) -> Result<(), 
     Ok(())
 }
 
+/// A node whose release cannot run beside this one. It may have writes that a recovery without it would lose. `None` also if
+/// another member answers, because the join decides then.
+fn refusal_by_old_release(
+    core: &ControlContext,
+    collection: &Collection,
+    cluster: ClusterId,
+) -> Option<(SocketAddr, String)> {
+    let (answers, active) = (&collection.answers, collection.cluster_map.versions.active);
+    let conflict_at = |addr| core.shared.peers.version_conflict_at(addr, active);
+    if answers.of(cluster).any(|(addr, it)| it.is_admitted && conflict_at(addr).is_none()) {
+        return None;
+    }
+    let refusal = answers.refusals.iter().find(|it| is_old_release(it.1));
+    let refusal = refusal.map(|(&addr, reason)| (addr, reason.clone()));
+    refusal.or_else(|| answers.of(cluster).find_map(|(addr, _)| Some((addr, conflict_at(addr)?))))
+}
+
 /// The start from a folder with a map.
 struct Restart<'a> {
     core: &'a Arc<ControlContext>,
@@ -198,11 +215,7 @@ impl<'a> Restart<'a> {
                 return Ok(Round::Waiting(reason.to_owned()));
             }
         };
-        // Such a node runs, and may have writes that a recovery without it would lose. If a member answers, the join decides.
-        if let Some((addr, refusal)) =
-            collection.answers.refusals.iter().find(|it| is_old_release(it.1))
-            && !collection.answers.of(map.cluster).any(|(_, it)| it.is_admitted)
-        {
+        if let Some((addr, refusal)) = refusal_by_old_release(core, &collection, map.cluster) {
             return Ok(Round::Waiting(format!("refused by {addr}: {refusal}")));
         }
         if collection.follow_relocation(core, self.storage).await {

@@ -496,6 +496,11 @@ pub(crate) async fn join(
         Ok(map) => {
             core.recovery.missing.record_member(first, &map);
             check_settings(core, &map)?;
+            if let Some(conflict) =
+                core.shared.peers.version_conflict_at(first, map.versions.active)
+            {
+                return Ok(Some(format!("refused by {first}: {conflict}")));
+            }
             // A former member gets this far with its key.
             if core.shared.peers.has_asked_password(first)
                 && core.shared.users.would_be_open_in(&map)
@@ -622,6 +627,7 @@ pub(super) async fn start_membership(
     let settings = &map.settings;
     let timers = [settings.heartbeat_ms, settings.election_ms_min, settings.election_ms_max];
     core.shared.peers.set_timers(&format!("{timers:?}"));
+    core.shared.peers.set_version(map.versions.active);
     core.shared.peers.set_cluster(map.cluster);
     let others = map.members.values().filter(|member| member.node != core.shared.node);
     let seeds = others.map(|member| member.endpoints.peer).chain(core.discovery.join_list.latest());

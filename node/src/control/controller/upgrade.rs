@@ -77,6 +77,7 @@ pub(crate) async fn serve(core: Arc<ControlContext>) {
         core.controller.upgrade_timer.observe(state, Instant::now());
         if logged.replace(map.versions) != Some(map.versions) {
             info!(required = %map.versions.required, active = %map.versions.active, "cluster version");
+            core.shared.peers.set_version(map.versions.active);
         }
         if let Some(change) = next_change(&core, &map) {
             info!(?change, "proposing a change of the cluster map");

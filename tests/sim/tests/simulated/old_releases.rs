@@ -1,5 +1,7 @@
 //! Nodes of a release before the last one. The others refuse them, which counts as a cut link, and never as their end.
 
+mod old_versions;
+
 use std::time::Duration;
 
 use scatterhoard_check::failure::Failure::{Durability, Liveness};
@@ -8,7 +10,7 @@ use scatterhoard_node::{ClusterVersion, PersistenceMode};
 use scatterhoard_ring::LAST_RELEASE;
 use scatterhoard_sim::{Cluster, Outage, ProcessState};
 
-const OLD: &str = "0.1.4";
+const OLD: &str = "0.1.5";
 const CURRENT: &str = env!("CARGO_PKG_VERSION");
 const SECOND: Duration = Duration::from_secs(1);
 const MODES: [Option<PersistenceMode>; 2] = [None, Some(PersistenceMode::Always)];
@@ -16,7 +18,7 @@ const MODES: [Option<PersistenceMode>; 2] = [None, Some(PersistenceMode::Always)
 /// A cluster of three with these releases, and a key.
 fn cluster_of(releases: [&'static str; 3], mode: Option<PersistenceMode>, seed: u64) -> Cluster {
     let builder =
-        Cluster::builder(3).version_max(ClusterVersion::new(5)).replace_after(30 * SECOND);
+        Cluster::builder(3).version_max(ClusterVersion::RELEASED).replace_after(30 * SECOND);
     let mut cluster = match mode {
         Some(mode) => builder.persistence(mode).build(seed),
         None => builder.build(seed),
