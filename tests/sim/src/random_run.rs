@@ -585,9 +585,6 @@ impl RandomRun {
     fn await_recovery(&mut self) {
         self.shared.phase.set(Phase::Running);
         self.outage_clients.set_paused(false);
-        let may_need_operator = self.cluster.nodes_count() == 2
-            && self.plan.persistence().is_none()
-            && self.plan.config.cluster_version_max.number() < 4;
         let has_folders = self.plan.persistence().is_some();
         let late = self.cluster.elapsed() + OPERATOR_DELAY;
         self.cluster.wait_through_pauses("the cluster has recovered", |cluster| {
@@ -596,9 +593,6 @@ impl RandomRun {
                 if !has_folders {
                     few_copies::give_up_lost_decisions(cluster);
                 }
-            }
-            if may_need_operator {
-                few_copies::confirm_unwitnessed_end(cluster);
             }
             restart_exited(cluster);
             cluster.is_stable()

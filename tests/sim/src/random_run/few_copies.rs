@@ -1,8 +1,7 @@
 //! The end of a process in a cluster with fewer than three copies of its data: one or two nodes, or `--replicas` 1 or 2.
 //!
 //! Such a cluster need not serve until the node is back. But it must then recover, and lose nothing that a disk or the second
-//! copy has. Only [earlier cluster versions](confirm_unwitnessed_end) and
-//! [lost decisions](give_up_lost_decisions) may need an operator.
+//! copy has. Only [lost decisions](give_up_lost_decisions) may need an operator.
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
@@ -11,18 +10,6 @@ use scatterhoard_ring::PersistenceMode::Always;
 use super::RandomRun;
 use super::schedule::Fault;
 use crate::{Cluster, Outage};
-
-/// Acts as the operator if one of two nodes without disks asks for that, because the controller's only voter was away for
-/// about `--replace-after`: before cluster version 4, its last positions do not count.
-pub(super) fn confirm_unwitnessed_end(cluster: &mut Cluster) {
-    for (node, other) in [(1, "n2"), (2, "n1")] {
-        if cluster.lost_groups(node).contains("was unreachable before it ended")
-            && cluster.confirm_ended(node, other).is_ok()
-        {
-            cluster.count("recoveries that needed an operator");
-        }
-    }
-}
 
 /// Acts as the operator if a decision of the controller has ended with all processes that had it.
 pub(super) fn give_up_lost_decisions(cluster: &mut Cluster) {

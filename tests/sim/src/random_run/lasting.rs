@@ -98,9 +98,7 @@ impl RandomRun {
                 &[Nothing, RestartOfOne, RestartOfOne, RestartOfOthers, RestartOfAll],
             ),
             None if self.copies_count() == 1 => (&[CutOff], &[Nothing]),
-            None if self.copies_count() > 2 && self.cluster.versions(1).1 >= 4 => {
-                (&[Dead, CutOff], &[Nothing, RestartOfOne])
-            }
+            None if self.copies_count() > 2 => (&[Dead, CutOff], &[Nothing, RestartOfOne]),
             // A restart would be the loss of a second replica.
             None => (&[Dead, CutOff], &[Nothing]),
         };

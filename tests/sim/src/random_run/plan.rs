@@ -232,13 +232,15 @@ fn draw_config(settings: &mut Settings, nodes_count: usize, load: Load) -> Confi
     // With a higher minimum, the cluster would accept no write.
     let is_reached = |min| min <= replicas && usize::from(min) <= nodes_count;
     let modes = [(None, 4), (Some(Always), 2), (Some(EverySecond), 2), (Some(Snapshot), 1)];
-    // Only old data folders start at versions 2 to 6, and running clusters at that of the last release.
-    let latest = ClusterVersion::LATEST.number();
-    let versions = [(2, 1), (3, 1), (4, 1), (5, 1), (6, 1), (7, 2), (latest, 9)];
+    // Only old data folders start at versions 2 to 6, in one of 8 runs, and running clusters at that of the last release.
+    let (released, latest) = (ClusterVersion::RELEASED.number(), ClusterVersion::LATEST.number());
+    let versions = [(2, 4), (3, 4), (4, 4), (5, 3), (6, 3), (released, 17), (latest, 45)];
     let partitions = [(Config::PARTITIONS_AUTO, 2), (1, 1), (2, 1), (3, 1)];
     let orders = [(AnyKeyOrder::Auto, 4), (AnyKeyOrder::Partition, 1), (AnyKeyOrder::Strict, 1)];
     let events = if settings.one_in("notifications", 6) { "KEA" } else { "" };
-    let version = ClusterVersion::new(settings.draw("version", &versions));
+    let fsync = settings.draw("fsync", &modes);
+    let can_start = |version| version >= released || fsync.is_some();
+    let version = ClusterVersion::new(settings.draw_valid("version", &versions, can_start));
     // Transactions, moved keys and the clients of outages use the databases 1 and 2.
     let is_supported = |last| last == 0 || Feature::DatabaseSettings.version() <= version;
     let last_protected = settings.draw_valid("protected", &[(0, 1), (1, 1), (2, 1)], is_supported);
@@ -252,7 +254,7 @@ fn draw_config(settings: &mut Settings, nodes_count: usize, load: Load) -> Confi
             true => Sharding::Unsharded,
             false => Sharding::Sharded,
         },
-        fsync: settings.draw("fsync", &modes),
+        fsync,
         cluster_version_max: version,
         any_key_order: settings.draw("order", &orders),
         roles: settings.draw("roles", &[(Roles::AllMasters, 2), (Roles::OneMaster, 1)]),
