@@ -12,9 +12,8 @@ after(() => Promise.all([node.kill(), worker.kill()]));
 
 test("the examples of the manual print what their comments say", async () => {
   assert.equal(programs.length, 5);
-  // Here `keyv` is release 5, which the recorded programs import. Users get release 6.
-  const withKeyv6 = programs.map((it) => it.replace('from "keyv"', 'from "keyv6"'));
-  for (const program of new Set([...programs, ...withKeyv6])) {
+  const withKeyv5 = programs.map((it) => it.replace('from "keyv"', 'from "keyv5"'));
+  for (const program of new Set([...programs, ...withKeyv5])) {
     const code = program.replace('"redis://127.0.0.1:8001/0"', `"${node.url}/0", timeoutMs: ${PATIENCE_MS}`);
     assert.doesNotMatch(code, /:8001/);
     const [, printed = ""] = /console\.log.* \/\/ (.*)/.exec(code) ?? [];

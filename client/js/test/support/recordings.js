@@ -19,6 +19,9 @@ export class Release {
     fs.cpSync(this.source, this.folder, { recursive: true });
     fs.mkdirSync(`${this.folder}/node_modules`);
     fs.symlinkSync(`${ROOT}/client/js`, `${this.folder}/node_modules/scatterhoard`);
+    // The recorded programs import Keyv 5 as `keyv`, and Keyv 6 as `keyv6`.
+    fs.symlinkSync(`${ROOT}/client/js/node_modules/keyv5`, `${this.folder}/node_modules/keyv`);
+    fs.symlinkSync(`${ROOT}/client/js/node_modules/keyv`, `${this.folder}/node_modules/keyv6`);
     fs.symlinkSync(`${ROOT}/client/js/node_modules`, `${FOLDER}/${version}/node_modules`);
   }
 
