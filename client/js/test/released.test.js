@@ -16,11 +16,12 @@ Object.assign(process.env, {
   SCATTERHOARD_TIMEOUT_MS: PATIENCE_MS,
 });
 
-const releases = { "0.1.4": new Release("0.1.4"), "0.1.5": new Release("0.1.5") };
+const releases = { "0.1.4": new Release("0.1.4"), "0.1.5": new Release("0.1.5"), "0.1.6": new Release("0.1.6") };
 const programs = {};
-for (const [version, { folder }] of Object.entries(releases)) {
-  programs[version] = { ...(await import(`${folder}/entries.mjs`)), next: await import(`${folder}/next.mjs`) };
-}
+for (const [version, { folder }] of Object.entries(releases)) programs[version] = await import(`${folder}/entries.mjs`);
+// Release 0.1.6 stores the same entries for Next.js as 0.1.5.
+const nextPrograms = {};
+for (const version of ["0.1.4", "0.1.5"]) nextPrograms[version] = await import(`${releases[version].folder}/next.mjs`);
 
 // Otherwise `show` has only the start of a buffer.
 buffer.INSPECT_MAX_BYTES = Infinity;
@@ -30,7 +31,7 @@ beforeEach(flush);
 after(() => node.kill());
 
 for (const [version, release] of Object.entries(releases)) {
-  const { entries, next } = programs[version];
+  const { entries } = programs[version];
 
   test(`the entries of release ${version} are found, read and invalidated`, async () => {
     const recorded = release.read("entries");
@@ -65,6 +66,10 @@ for (const [version, release] of Object.entries(releases)) {
       }
     }
   });
+}
+
+for (const [version, next] of Object.entries(nextPrograms)) {
+  const release = releases[version];
 
   test(`the handlers of Next.js read the entries and the journal of release ${version}`, async () => {
     const recorded = release.read("next");

@@ -17,7 +17,7 @@ from scatterhoard import Writes, ids
 from scatterhoard._values.format import zstd
 
 # The suffixes of their modules, whose names are part of keys and values.
-RELEASES = {"0.1.2": "", "0.1.3": "_0_1_3", "0.1.4": "_0_1_4", "0.1.5": "_0_1_5"}
+RELEASES = {"0.1.2": "", "0.1.3": "_0_1_3", "0.1.4": "_0_1_4", "0.1.5": "_0_1_5", "0.1.6": "_0_1_6"}
 DATABASE = 3
 # The start of its frame, random bytes, and the digest of the tags.
 STAMP = re.compile(rb"(\x51\x2a\x4d\x18\x18\0\0\0).{12}(.{12})\Z", re.DOTALL)
