@@ -10,8 +10,8 @@ use scatterhoard_node::{Environment, Node, settings};
 
 pub use scatterhoard_node::{
     AnyKeyOrder, AnyKeyReads, ClientListener, ClusterVersion, Compression, DatabaseSet,
-    EventFilter, InvalidDatabaseSet, LostMajority, NodeConfig, NodeOptions, PersistenceMode,
-    Policy, PreferredEndpoint, Requirement, Roles, Secret, SecretError, Sharding, StartError,
+    EventFilter, InvalidDatabaseSet, LostMajority, NodeOptions, PersistenceMode, Policy,
+    PreferredEndpoint, Requirement, Roles, Secret, SecretError, Sharding, StartError,
     TlsClientUser, UnknownEventClass, UnknownPolicy, Weight,
 };
 
@@ -76,29 +76,6 @@ impl EmbeddedNode {
     ) -> Result<Self, EmbeddedNodeError> {
         let node = settings::Config::from(options);
         node.check().map_err(StartError::Refused)?;
-        Self::start_unchecked(node, client).await
-    }
-
-    /// As [`Self::launch`], with the settings in a [`NodeConfig`]. Does not check the bounds that their flags have.
-    ///
-    /// # Errors
-    /// See [`EmbeddedNodeError`].
-    pub async fn start(config: NodeConfig) -> Result<Self, EmbeddedNodeError> {
-        Self::start_with(config, Config::new(Vec::<String>::new())).await
-    }
-
-    /// As [`Self::start`], with settings for the client as in [`Self::launch_with`].
-    ///
-    /// # Errors
-    /// See [`EmbeddedNodeError`].
-    pub async fn start_with(node: NodeConfig, client: Config) -> Result<Self, EmbeddedNodeError> {
-        Self::start_unchecked(node.into(), client).await
-    }
-
-    async fn start_unchecked(
-        node: settings::Config,
-        client: Config,
-    ) -> Result<Self, EmbeddedNodeError> {
         let mut config = client.without_urls()?;
         config.password = config.password.or_else(|| node.requirepass.clone());
         let node = Arc::new(Node::start(node, Environment::system()).await?);

@@ -38,7 +38,7 @@ use self::setting::Parameter;
 pub(crate) use self::setting::{ClusterChange, Scope, Setter};
 pub use self::setting::{Flag, Section, Setting, TextKind};
 pub(crate) use self::table::RuntimeConfig;
-pub use self::table::{Config, NodeConfig, SETTINGS};
+pub use self::table::{Config, SETTINGS};
 pub(crate) use self::unused::UnusedSetting;
 pub use self::unused::unused_directives;
 use crate::runtime_config::SettingError;
@@ -279,7 +279,7 @@ pub struct NamedPorts {
 pub enum AnyKeyReads {
     /// Reads go to the leader and are linearizable.
     Leader,
-    /// Reads use cached values if available, with a staleness of at most [`NodeConfig::near_staleness_max`].
+    /// Reads use cached values if available, with a staleness of at most [`NodeOptions::near_staleness_max`].
     Near,
 }
 

@@ -29,8 +29,8 @@ mod users;
 
 pub use clock::{SystemClock, WallClock};
 pub use config::{
-    AnyKeyOrder, AnyKeyReads, ClientListener, NodeConfig, NodeOptions, PreferredEndpoint,
-    Requirement, Roles, TlsClientUser,
+    AnyKeyOrder, AnyKeyReads, ClientListener, NodeOptions, PreferredEndpoint, Requirement, Roles,
+    TlsClientUser,
 };
 pub use control::discovery::state_file::{StateDir, SystemStateDir};
 #[cfg(any(test, fuzzing))]

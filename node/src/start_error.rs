@@ -17,7 +17,7 @@ pub enum StartError {
         /// The error of the operating system.
         error: io::Error,
     },
-    /// Other machines could use the node without a password or a secret: see [`NodeConfig::protected_mode`](crate::NodeConfig::protected_mode).
+    /// Other machines could use the node without a password or a secret: see [`NodeOptions::protected_mode`](crate::NodeOptions::protected_mode).
     #[error(
         "protected mode: other machines can reach {addr}. Then the Redis and HTTP ports need --requirepass, and \
          the peer port needs --secret-file, unless --protected-mode no allows everyone"

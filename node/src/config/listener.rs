@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::{Config, Requirement};
 
-/// An entry of [`NodeConfig::listeners`](super::NodeConfig::listeners).
+/// An entry of [`NodeOptions::listeners`](super::NodeOptions::listeners).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClientListener {

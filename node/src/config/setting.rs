@@ -171,42 +171,13 @@ pub(crate) struct Setter {
     pub(crate) cell: fn(&RuntimeConfig) -> &Live,
 }
 
-/// Defines `Config` and `NodeConfig` with their defaults, the setters of `NodeOptions`, `SETTINGS`, `RuntimeConfig` with
+/// Defines `Config` with its defaults, the setters of `NodeOptions`, `SETTINGS`, `RuntimeConfig` with
 /// one getter for each `config_set`, and the parameters of `CONFIG`. The module `table` explains the entries.
 macro_rules! declare_settings {
-    (released {$($released:tt)*} later {$($later:tt)*} without_flag $live:tt) => {
-        declare_settings! { @released $($released)* }
-        declare_settings! { @all {$($released)* $($later)*} without_flag $live }
-    };
-
     (@first $first:expr, $($others:expr,)*) => { $first };
 
-    (@released $($(#[$doc:meta])+ $field:ident: $type:ty = $default:expr $(=> $flag:tt)?,)*) => {
-        /// The settings of a node in release 0.1.1.
-        ///
-        /// It never gets another field. [`NodeOptions`] has these settings and all later ones.
-        #[derive(Clone, Debug)]
-        pub struct NodeConfig {
-            $($(#[$doc])+ pub $field: $type,)*
-        }
-
-        impl Default for NodeConfig {
-            fn default() -> Self {
-                Self { $($field: $default,)* }
-            }
-        }
-
-        impl From<NodeConfig> for Config {
-            fn from(released: NodeConfig) -> Self {
-                let mut config = Self::default();
-                $(config.$field = released.$field;)*
-                config
-            }
-        }
-    };
-
     (
-        @all {$(
+        config {$(
             $(#[$doc:meta])+
             $field:ident: $type:ty = $default:expr $(=> {
                 format: $format:expr,

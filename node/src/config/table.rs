@@ -48,8 +48,7 @@ const REPLICAS: RangeInclusive<u8> = 1..=7;
 const AUTO_UPGRADE_AFTER: Duration = Duration::from_mins(10);
 
 declare_settings! {
-    // Also the fields of `NodeConfig`, which programs may list completely. So this block never gets another one.
-    released {
+    config {
         /// Redis port, cluster mode.
         listen: SocketAddr = local(6379),
         /// Redis port for any key.
@@ -273,7 +272,7 @@ declare_settings! {
             scope: Scope::Creation(Some("hoard replicas --min")),
             stored: |map| map.replica_counts().replicas_min,
         },
-        /// For a new cluster: number of partitions, `1..=1024`, or [`NodeConfig::PARTITIONS_AUTO`].
+        /// For a new cluster: number of partitions, `1..=1024`, or 0: they split and merge as nodes join and leave.
         partitions: u16 = Config::PARTITIONS_AUTO => {
             format: Partitions,
             flag: Flag {
@@ -310,7 +309,7 @@ declare_settings! {
             stored: |map| map.settings.any_key_database_0,
         },
         /// For a new cluster: time after which an unresponsive member is removed, within
-        /// [`NodeConfig::replace_after_bounds`].
+        /// [`Config::replace_after_bounds`].
         replace_after: Duration = Duration::from_secs(30) => {
             format: Time(Config::replace_after_bounds()),
             flag: Flag {
@@ -428,7 +427,7 @@ declare_settings! {
         #[doc(hidden)]
         replaces_redis: bool = false,
         /// Names and values as for `CONFIG SET`, applied in this order before the first client is served. They override
-        /// other fields. See [`NodeConfig::check_initial_setting`].
+        /// other fields. See [`Config::check_initial_setting`].
         initial_settings: Vec<(String, String)> = Vec::new(),
         /// PEM file with the certificate and its chain. Enables TLS on the Redis and HTTP ports.
         tls_cert: Option<PathBuf> = None,
@@ -549,7 +548,7 @@ declare_settings! {
                        old). A client can override this with CLIENT NEAR ON or OFF",
             },
         },
-        /// Maximum staleness of reads from this cache, within [`NodeConfig::near_staleness_bounds`].
+        /// Maximum staleness of reads from this cache, within [`Config::near_staleness_bounds`].
         near_staleness_max: Duration = Duration::from_millis(200) => {
             format: Time(Config::near_staleness_bounds()),
             flag: Flag {
@@ -558,10 +557,6 @@ declare_settings! {
                        between nodes, {bounds}",
             },
         },
-    }
-
-    // The place for new settings. Programs set them with `NodeOptions`.
-    later {
         /// The release that this node states to its peers. Only simulations change it.
         #[doc(hidden)]
         release: &'static str = env!("CARGO_PKG_VERSION"),

@@ -151,7 +151,7 @@ fn denying_remote_clients_protects_only_the_redis_ports() {
 
 #[test]
 fn a_program_gives_a_setting_by_its_method_its_field_or_an_initial_setting() {
-    assert!(SETTINGS.iter().all(|it| !Config::from(NodeConfig::default()).is_given(it.flag.name)));
+    assert!(SETTINGS.iter().all(|it| !Config::from(NodeOptions::new()).is_given(it.flag.name)));
     assert!(Config::from(NodeOptions::new().replicas_min(1)).is_given("min-replicas"));
     assert!(Config { replicas_min: 2, ..Config::default() }.is_given("min-replicas"));
     let initial_settings = vec![("Compression".to_owned(), "no".to_owned())];
