@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::ConnectionState;
 use crate::origin::Origin;
+use crate::outcome::{ErrorKind, ReplyKind};
 use crate::server::context::ServerContext;
 use crate::server::dispatch;
 use crate::server::errors::{ErrorReply, put_error_reply};
@@ -28,8 +29,14 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 pub(crate) struct BucketReader {
     core: Arc<ServerContext>,
     context: RequestContext,
-    /// Of a read, with its code, or of a worker.
-    last_error: Mutex<Option<String>>,
+    last_error: Mutex<Option<BucketError>>,
+}
+
+/// The error of a request to a bucket, or the one that a worker has recorded there.
+struct BucketError {
+    kind: ErrorKind,
+    /// Only for replies. The text of a request's error begins with its code.
+    text: String,
 }
 
 /// A bucket, and the time of its newest row at the start of the wait.
@@ -92,14 +99,14 @@ impl BucketReader {
     }
 
     pub(crate) fn put_timeout(&self, reply: &mut Encoder<'_>) {
-        let error = self.last_error.lock().take().map(|it| it.replace(char::is_control, " "));
+        let error = self.last_error.lock().take().map(|it| it.text.replace(char::is_control, " "));
         let error =
             error.as_deref().unwrap_or("none (is a worker running for this queue and database?)");
         reply.error("TIMEOUT", format_args!("the queue is not written yet; last error: {error}"));
     }
 
     fn put_failed_read(&self, reply: &mut Encoder<'_>) {
-        match self.last_error.lock().as_deref().and_then(|it| it.split_once(' ')) {
+        match self.last_error.lock().as_ref().and_then(|it| it.text.split_once(' ')) {
             Some((code, text)) => reply.error(code, text),
             None => reply.error("ERR", "this node cannot decode the pending writes"),
         }
@@ -146,8 +153,8 @@ impl BucketReader {
             return Some(statistics.dead_letters_count);
         };
         // An older error did not concern these operations.
-        if let Some((error, _)) = statistics.last_error.filter(|it| it.1 >= oldest_ms) {
-            *self.last_error.lock() = Some(error);
+        if let Some((text, _)) = statistics.last_error.filter(|it| it.1 >= oldest_ms) {
+            *self.last_error.lock() = Some(BucketError { kind: ErrorKind::Other, text });
         }
         None
     }
@@ -166,13 +173,14 @@ impl BucketReader {
     async fn call(&self, command: &[u8], bucket: &str, argument: &[u8]) -> Option<Value> {
         let words = [command, bucket.as_bytes(), argument];
         let mut reply = Vec::new();
-        dispatch::call(&self.core, self.context.clone(), Args::from(&words), &mut reply).await;
-        match Value::decode(&reply, ReplyLimits::DEFAULT).ok()??.0 {
-            Value::Error(text) => {
-                *self.last_error.lock() = Some(text);
+        let kind =
+            dispatch::call(&self.core, self.context.clone(), Args::from(&words), &mut reply).await;
+        match (kind, Value::decode(&reply, ReplyLimits::DEFAULT).ok()??.0) {
+            (ReplyKind::Error(kind), Value::Error(text)) => {
+                *self.last_error.lock() = Some(BucketError { kind, text });
                 None
             }
-            value => Some(value),
+            (_, value) => Some(value),
         }
     }
 }

@@ -15,11 +15,12 @@ use scatterhoard_pending::{
     Request, RequestV2, Row, SingleWrite,
 };
 use scatterhoard_resp::{Encoder, Value};
-use scatterhoard_ring::Database;
+use scatterhoard_ring::{Database, Feature};
 use scatterhoard_store::Write;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{BucketReader, PAUSE_MIN};
+use crate::outcome::ErrorKind;
 use crate::server::errors::{ErrorReply, put_error_reply};
 
 /// The first operation in a second form waits for so long, which is within the timeout of the libraries.
@@ -54,6 +55,27 @@ struct KnownForm {
     ended_version: u64,
     /// Until then, a task tries to remove the other forms.
     forgets_until: Option<Instant>,
+}
+
+impl KnownForm {
+    /// Takes the answer to a use that was sent at this time. Returns the time after which no other form has a lease.
+    fn record_use(&mut self, others: &OtherForms, sent_at: Instant) -> Duration {
+        if others.forms.is_empty() {
+            self.leased_until = Some(sent_at + LEASE);
+            return Duration::ZERO;
+        }
+        let has_ended = [0, self.ended_version].contains(&others.leased_version);
+        if has_ended { Duration::ZERO } else { LEASE + LEASE_MARGIN }
+    }
+
+    /// Returns true if the caller must start the task that removes the other forms.
+    fn begins_to_forget(&mut self, now: Instant) -> bool {
+        let is_free = self.forgets_until.is_none_or(|until| until <= now);
+        if is_free {
+            self.forgets_until = Some(now + 2 * UNUSED_DURATION);
+        }
+        is_free
+    }
 }
 
 /// The rows of a command whose forms have no lease.
@@ -129,11 +151,11 @@ impl BucketReader {
         unchecked: &UncheckedRows<'_>,
     ) -> Result<Forms, Unordered> {
         let UncheckedRows { database, bucket, ref rows, may_wait } = *unchecked;
-        let deadline = Instant::now() + WAIT_MAX;
+        let deadline = Instant::now() + if may_wait { WAIT_MAX } else { Duration::ZERO };
         let mut forms = Forms::One;
         let mut earlier = Vec::new();
         for form in BTreeSet::from_iter(rows.iter().map(|it| it.0)) {
-            for other in self.use_form(database, bucket, form).await? {
+            for other in self.use_form(database, bucket, form, deadline).await? {
                 forms = Forms::Several;
                 for (_, own, operation) in rows.iter().filter(|it| it.0 == form) {
                     let row = own.in_form(other);
@@ -145,7 +167,7 @@ impl BucketReader {
             }
         }
         while self.has_pending(&earlier).await? {
-            if !may_wait || Instant::now() >= deadline {
+            if Instant::now() >= deadline {
                 return Err(Unordered::Pending { has_waited: may_wait });
             }
             sleep(PAUSE_MIN).await;
@@ -154,14 +176,12 @@ impl BucketReader {
     }
 
     pub(crate) fn put_unordered(&self, reason: &Unordered, reply: &mut Encoder<'_>) {
-        let error = self.last_error.lock().take().unwrap_or_default();
-        match (reason, error.split_once(' ')) {
+        // The command itself was not sent, so its outcome is known even if that of the check is not.
+        let error = self.last_error.lock().take().filter(|it| it.kind != ErrorKind::InDoubt);
+        match (reason, error.as_ref().and_then(|it| it.text.split_once(' '))) {
             (Unordered::Pending { has_waited: true }, _) => reply.error("KEYFORM", REMEDY),
             (Unordered::Pending { has_waited: false }, _) => reply.error("TRYAGAIN", REMEDY),
-            // The command itself was not sent, so its outcome is known.
-            (Unordered::Unavailable, Some(("INDOUBT", _)) | None) => {
-                put_error_reply(reply, &ErrorReply::ClusterDown);
-            }
+            (Unordered::Unavailable, None) => put_error_reply(reply, &ErrorReply::ClusterDown),
             (Unordered::Unavailable, Some((code, text))) => reply.error(code, text),
         }
     }
@@ -172,32 +192,37 @@ impl BucketReader {
         database: Database,
         bucket: BucketName<'_>,
         form: KeyForm,
+        deadline: Instant,
     ) -> Result<Vec<KeyForm>, Unordered> {
         let known = &self.core.key_forms;
         let id = id(database, bucket, form);
         let record = bucket.with_number(form.bucket());
-        let sent_at = Instant::now();
-        let Some(others) = self.request(record, FormRequest::Use(form)).await else {
-            // The leader may learn of the cluster version later than this node.
-            let is_early =
-                self.last_error.lock().take_if(|it| it.starts_with("UPGRADE ")).is_some();
-            return if is_early { Ok(Vec::new()) } else { Err(Unordered::Unavailable) };
+        let (others, sent_at) = loop {
+            let sent_at = Instant::now();
+            if let Some(others) = self.request(record, FormRequest::Use(form)).await {
+                break (others, sent_at);
+            }
+            // A bucket accepts every use. So an error without a kind is temporary: usually the leader has not yet learned of the
+            // cluster version that has forms.
+            if self.last_error.lock().take_if(|it| it.kind == ErrorKind::Other).is_none() {
+                return Err(Unordered::Unavailable);
+            }
+            // A command that arrives before the first map gets here in any version.
+            let map = self.core.shared.cluster_map.newest();
+            if map.is_some_and(|it| !it.versions.allows(Feature::KeyForms)) {
+                return Ok(Vec::new());
+            }
+            if Instant::now() >= deadline {
+                return Err(Unordered::Unavailable);
+            }
+            sleep(PAUSE_MIN).await;
         };
-        if others.forms.is_empty() {
-            known.update(id, |it| it.leased_until = Some(sent_at + LEASE));
-            return Ok(others.forms);
-        }
-        if ![0, known.update(id, |it| it.ended_version)].contains(&others.leased_version) {
-            sleep(LEASE + LEASE_MARGIN).await;
+        let wait = known.update(id, |it| it.record_use(&others, sent_at));
+        if !wait.is_zero() {
+            sleep(wait).await;
             known.update(id, |it| it.ended_version = others.leased_version);
         }
-        let may_forget = known.update(id, |it| {
-            it.forgets_until.take_if(|until| *until <= sent_at);
-            let is_free = it.forgets_until.is_none();
-            it.forgets_until.get_or_insert(sent_at + 2 * UNUSED_DURATION);
-            is_free
-        });
-        if may_forget {
+        if !others.forms.is_empty() && known.update(id, |it| it.begins_to_forget(sent_at)) {
             self.forget_later(record, FormRequest::Forget { kept: form, version: others.version });
         }
         Ok(others.forms)
@@ -274,5 +299,34 @@ fn operations_of(request: &[u8]) -> Vec<(Row<'_>, OperationV2<'_>)> {
         }
         Ok(RequestV2::Write { operations, .. }) => operations,
         _ => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_single_form_gets_a_lease_and_each_lease_of_another_is_awaited_once() {
+        let other = Row::new("posts", [("id", 17_i64)]).unwrap().key_form().unwrap();
+        let now = Instant::now();
+        for (forms, leased_version, wait, leased_until) in [
+            (vec![], 0, Duration::ZERO, Some(now + LEASE)),
+            (vec![other], 0, Duration::ZERO, None),
+            (vec![other], 5, Duration::ZERO, None),
+            (vec![other], 6, LEASE + LEASE_MARGIN, None),
+        ] {
+            let mut known = KnownForm { ended_version: 5, ..KnownForm::default() };
+            let others = OtherForms { forms, leased_version, version: 6 };
+            assert_eq!(known.record_use(&others, now), wait, "{others:?}");
+            assert_eq!(known.leased_until, leased_until, "{others:?}");
+        }
+    }
+
+    #[test]
+    fn one_task_at_a_time_forgets_the_other_forms() {
+        let (mut known, start) = (KnownForm::default(), Instant::now());
+        let begun = [0, 1, 2, 3].map(|it| known.begins_to_forget(start + it * UNUSED_DURATION));
+        assert_eq!(begun, [true, false, true, false]);
     }
 }
