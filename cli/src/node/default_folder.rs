@@ -26,16 +26,29 @@ fn path(settings: &Settings) -> Option<PathBuf> {
     Some(settings.state_dir.as_ref().filter(|_| port != 0)?.join(name))
 }
 
-/// A redis.conf says itself whether keys are saved.
-fn saves_alone(config: &Config) -> bool {
-    config.join.is_empty()
-        && !config.replaces_redis
-        && config.fsync != Some(PersistenceMode::Off)
-        && config.cluster_version_max >= VERSION_MIN
+/// The use that a start makes of the folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Decision {
+    /// The node loads its keys from the folder, and saves them there.
+    Use,
+    /// The folder becomes the `--data-dir`, unless that has a node already.
+    Move,
+    /// The node joins a cluster without the keys, and can name the folder while it waits.
+    Report,
+    Ignore,
 }
 
-fn is_wanted(config: &Config) -> bool {
-    saves_alone(config) && config.data_dir.is_none()
+fn decide(config: &Config) -> Decision {
+    // A node with a redis.conf saves only what that file asks for.
+    let may_save = !config.replaces_redis
+        && config.fsync != Some(PersistenceMode::Off)
+        && config.cluster_version_max >= VERSION_MIN;
+    match (config.join.is_empty(), &config.data_dir) {
+        (true, None) if may_save => Decision::Use,
+        (true, Some(_)) if may_save => Decision::Move,
+        (false, None) => Decision::Report,
+        (true, _) | (false, Some(_)) => Decision::Ignore,
+    }
 }
 
 fn has_keys(disk: &SystemDisk) -> bool {
@@ -45,8 +58,7 @@ fn has_keys(disk: &SystemDisk) -> bool {
 
 /// The folder, if it has keys that only `--join` keeps from being loaded.
 pub(super) fn unloaded(settings: &Settings) -> Option<PathBuf> {
-    let config = &settings.config;
-    let path = path(settings).filter(|_| !config.join.is_empty() && config.data_dir.is_none());
+    let path = path(settings).filter(|_| decide(&settings.config) == Decision::Report);
     path.filter(|it| has_keys(&SystemDisk::new(it.clone())))
 }
 
@@ -57,7 +69,7 @@ pub(super) fn move_to_data_dir(settings: &Settings) -> anyhow::Result<()> {
     let (Some(path), Some(data_dir)) = (path(settings), data_dir) else { return Ok(()) };
     let disk = SystemDisk::new(path.clone());
     // A running node has the lock. This one then fails, because its peer port is in use.
-    if !saves_alone(config) || !has_keys(&disk) || disk.lock().is_err() {
+    if decide(config) != Decision::Move || !has_keys(&disk) || disk.lock().is_err() {
         return Ok(());
     }
     let from = path.display();
@@ -77,7 +89,7 @@ pub(super) fn move_to_data_dir(settings: &Settings) -> anyhow::Result<()> {
 /// The folder of a node that may stay alone.
 pub(super) fn open(settings: &Settings) -> anyhow::Result<Option<Arc<dyn Disk>>> {
     const ADVICE: &str = "a single node saves its keys: give it a writable --state-dir or --data-dir, or --fsync off to save none";
-    if !is_wanted(&settings.config) {
+    if decide(&settings.config) != Decision::Use {
         return Ok(None);
     }
     ensure!(settings.state_dir.is_some(), "{ADVICE}. This user has no home folder");
@@ -89,8 +101,9 @@ pub(super) fn open(settings: &Settings) -> anyhow::Result<Option<Arc<dyn Disk>>>
 
 /// Lets the next start create a new cluster, with the flags that it has then, such as `--standalone`.
 pub(super) fn remove_if_empty(node: &Node, settings: &Settings) {
-    if let Some(path) =
-        path(settings).filter(|_| is_wanted(&settings.config) && node.has_saved_nothing())
+    if decide(&settings.config) == Decision::Use
+        && node.has_saved_nothing()
+        && let Some(path) = path(settings)
         && let Err(error) = fs::remove_dir_all(&path)
     {
         warn!(path = %path.display(), %error, "cannot delete a folder without keys");
@@ -101,7 +114,7 @@ pub(super) fn remove_if_empty(node: &Node, settings: &Settings) {
 pub(super) fn set_aside_if_unused(settings: &Settings) {
     let Some(path) = path(settings).and_then(|it| it.canonicalize().ok()) else { return };
     let data_dir = settings.config.data_dir.as_ref().and_then(|it| it.canonicalize().ok());
-    if is_wanted(&settings.config) || data_dir.as_ref() == Some(&path) {
+    if decide(&settings.config) == Decision::Use || data_dir.as_ref() == Some(&path) {
         return;
     }
     let mut names = (1_u64..).map(|number| path.with_extension(format!("outdated-{number}")));
@@ -112,5 +125,33 @@ pub(super) fn set_aside_if_unused(settings: &Settings) {
             "the keys that this node has saved while it was alone are not loaded; use that folder as --data-dir, or delete it"
         ),
         Err(error) => warn!(path = %path.display(), %error, "cannot rename outdated keys"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Decision::{Ignore, Move, Report, Use};
+    use super::*;
+
+    #[test]
+    fn each_kind_of_start_has_a_decision() {
+        let base = Config::default;
+        let version_6 = ClusterVersion::new(6);
+        let saves_nothing = [Ignore, Ignore, Report, Ignore];
+        // The columns: alone, with `--data-dir`, with `--join`, and with both.
+        for (name, config, expected) in [
+            ("defaults", base(), [Use, Move, Report, Ignore]),
+            ("off", Config { fsync: Some(PersistenceMode::Off), ..base() }, saves_nothing),
+            ("redis.conf", Config { replaces_redis: true, ..base() }, saves_nothing),
+            ("version 6", Config { cluster_version_max: version_6, ..base() }, saves_nothing),
+        ] {
+            let cases = [(false, false), (false, true), (true, false), (true, true)];
+            let decisions = cases.map(|(joins, has_data_dir)| {
+                let join = Vec::from_iter(joins.then(|| "other:16379".to_owned()));
+                let data_dir = has_data_dir.then(|| "data".into());
+                decide(&Config { join, data_dir, ..config.clone() })
+            });
+            assert_eq!(decisions, expected, "{name}");
+        }
     }
 }
