@@ -152,6 +152,10 @@ impl OpenFile {
         self.running_sync = None;
         let output = self.output.take().zip(synced_bytes);
         let ((file, mut encoder), synced_bytes) = output.ok_or_else(|| self.closed())?;
+        assert!(
+            (encoder.synced_bytes..=encoder.bytes).contains(&synced_bytes),
+            "syncs do not overlap, so the synced length never falls, and never exceeds the written one"
+        );
         encoder.synced_bytes = synced_bytes;
         self.output = Some((file, encoder));
         Ok(())

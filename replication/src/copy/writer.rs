@@ -7,6 +7,7 @@
 //! [`super::states`] has all states and transitions.
 
 mod appending;
+mod pacing;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,7 +18,7 @@ use scatterhoard_ring::{ClusterMap, Feature, GroupId, PersistenceMode, SlotRange
 use tokio::time::{Instant, sleep};
 use tracing::{error, info};
 
-use self::appending::Syncing;
+use self::pacing::Syncing;
 use super::durability::{CHECK_INTERVAL, DiskReport};
 use super::format::Record;
 use super::open_file::OpenFile;
@@ -171,7 +172,6 @@ impl Writer<'_> {
                 let mut state = durability.state.lock();
                 state.excerpts.are_allowed = map.versions.allows(Feature::Excerpts);
                 state.reports_load = map.versions.allows(Feature::DiskLoad);
-                state.reports_written = map.versions.allows(Feature::WrittenEnds);
                 state.is_alone = map.members.len() == 1;
             }
             durability.holds_writes.store(map.holds_writes(self.header.group), Ordering::Relaxed);

@@ -1,34 +1,20 @@
 //! Appends the entries of a log to its current file, and syncs it.
 //!
 //! In the mode `always`, each write includes its sync. In the others, syncs run beside the writes, because in `everysec` a commit
-//! waits for the write, and must not wait for the device.
+//! waits for the write, and must not wait for the device. [`super::pacing`] decides when they begin.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use scatterhoard_ring::PersistenceMode;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
 
+use super::pacing::{self, NextSync, Syncing, Unsynced};
 use super::{Failure, Writer};
 use crate::copy::durability::Stage;
 use crate::copy::format::Record;
-use crate::copy::open_file::Thread;
 use crate::copy::states::{Output, Tail};
 use crate::copy::{DataFile, Interrupted};
-
-/// In the mode `snapshot`: the pause after a write to the file. No commit waits for the next one.
-const WRITE_PAUSE: Duration = Duration::from_millis(10);
-/// The interval between syncs that nobody waits for. In the mode `everysec`, the rest of the promised time is for the disk.
-const SYNC_INTERVAL: Duration = Duration::from_millis(500);
-
-/// The sync of the entries that are written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Syncing {
-    Now,
-    Later(Thread),
-}
 
 impl Writer<'_> {
     /// Appends to the current file until the replica is closed.
@@ -50,17 +36,21 @@ impl Writer<'_> {
                 self.flush(&mut output, self.syncing()).await;
                 let is_wanted = durability.report().synced < durability.state.lock().wanted;
                 if let Some(Tail { file, .. }) = output.tail().filter(|it| !it.file.is_synced()) {
-                    let (now, due_at) = (Instant::now(), synced_at + SYNC_INTERVAL);
-                    if now < due_at && !is_wanted && !file.has_much_unsynced() {
-                        sync_at = Some(due_at);
-                    } else if let Some(sync) = file.begin_sync() {
-                        synced_at = now;
-                        let _receiver_outlives_the_sender = sender.send(sync);
+                    let now = Instant::now();
+                    let (since_sync, is_large) = (now - synced_at, file.has_much_unsynced());
+                    match pacing::next_sync(Unsynced { since_sync, is_wanted, is_large }) {
+                        NextSync::After(wait) => sync_at = Some(now + wait),
+                        NextSync::Now => {
+                            if let Some(sync) = file.begin_sync() {
+                                synced_at = now;
+                                let _receiver_outlives_the_sender = sender.send(sync);
+                            }
+                        }
                     }
                 }
                 drop(output);
-                if !is_wanted && !self.mode().has_log() {
-                    sleep(WRITE_PAUSE).await;
+                if let Some(pause) = pacing::pause_after_write(self.mode(), is_wanted) {
+                    sleep(pause).await;
                 }
             }
         };
@@ -77,11 +67,7 @@ impl Writer<'_> {
 
     fn syncing(&self) -> Syncing {
         let state = self.group.durability.state.lock();
-        match state.persistence.mode {
-            PersistenceMode::Always => Syncing::Now,
-            _ if state.is_alone => Syncing::Later(Thread::Any),
-            _ => Syncing::Later(Thread::OfDisk),
-        }
+        pacing::syncing(state.persistence.mode, state.is_alone)
     }
 
     fn is_current(&self, file: &Arc<DataFile>) -> bool {
@@ -139,6 +125,7 @@ impl Writer<'_> {
                 break;
             }
         }
+        assert!(syncing != Syncing::Now || file.is_synced(), "the write includes its sync");
         if tap.last_index() != Ok(None) {
             self.group.durability.appended.notify_one();
         }
