@@ -29,7 +29,7 @@ use tracing::warn;
 use self::default_user::{Access, Changed, Decision, Edit, Facts};
 use self::disabled::{decode_without_commands, without_commands};
 pub(crate) use self::log::{Context, DenialLog, Denied};
-use self::peer_access::{PeerAccess, Secrets};
+use self::peer_access::PeerAccess;
 use self::record::{ConfFile, Edits};
 pub(crate) use self::record::{Record, RecordedSettings, was_mode_changed};
 use crate::config::Config;
@@ -295,7 +295,7 @@ impl Users {
         let shared = Access::of(table.default_user());
         let local = self.decide(&shared, Changed::SinceStart, None, requirepass).local;
         table.insert(local.given_to(table.default_user()));
-        peer_access::accepted_by(&table, requirepass, &mut Secrets::default()).is_empty()
+        peer_access::is_open(&table, requirepass)
     }
 
     /// The settings of this node when it last applied them. `None` without a record. Needs a map.

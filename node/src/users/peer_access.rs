@@ -13,6 +13,18 @@ use scatterhoard_resp::Args;
 
 use super::passwords::with_requirepass;
 
+/// Something that a caller can prove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Credential {
+    /// A password of an administrator.
+    Password(PasswordHash),
+    /// The passwords of all users together.
+    AllPasswords,
+    MemberKey,
+    /// The secret that follows from the settings with which this node was started.
+    Initial,
+}
+
 /// The inputs that do not change with the users of the cluster.
 pub(super) struct PeerAccess {
     /// The users in the settings of this node.
@@ -26,7 +38,7 @@ pub(super) struct PeerAccess {
 
 /// The secrets of passwords, by their hashes. To derive them would be most of the work for a change among many users.
 #[derive(Default)]
-pub(super) struct Secrets(BTreeMap<[u8; 32], Option<Secret>>);
+struct Secrets(BTreeMap<[u8; 32], Option<Secret>>);
 
 impl Secrets {
     fn of(&mut self, hash: PasswordHash) -> Option<Secret> {
@@ -66,39 +78,56 @@ impl PeerAccess {
     ) -> PeerPasswords {
         let users = users.unwrap_or(&self.own_users);
         let key = self.member_key.as_deref().and_then(secret);
-        let mut accepted = accepted_by(users, requirepass, &mut self.secrets);
-        let own = accepted_by(&self.own_users, requirepass, &mut self.secrets);
-        // Drops those of removed passwords.
+        let mut secrets_for = |users, accepts_member_key| {
+            let credentials = admitting(users, requirepass, accepts_member_key);
+            let secrets = Vec::from_iter(credentials.iter().filter_map(|it| match *it {
+                Credential::Password(hash) => self.secrets.of(hash),
+                Credential::AllPasswords => secret_of_all(users, requirepass),
+                Credential::MemberKey => key.clone(),
+                Credential::Initial => self.initial.clone(),
+            }));
+            // The digits of a hash are always a valid secret.
+            assert_eq!(secrets.is_empty(), credentials.is_empty(), "an empty list admits anybody");
+            secrets
+        };
+        let accepted = secrets_for(users, self.accepts_member_key);
+        let own = secrets_for(&self.own_users, false);
+        // The secrets of removed passwords must not accumulate.
         if self.secrets.0.len() > 2 * (accepted.len() + own.len()) {
             self.secrets.0.clear();
         }
         let proved =
             key.iter().chain(&self.initial).chain(&accepted).chain(&own).cloned().collect();
-        if !accepted.is_empty() {
-            accepted.extend(key.filter(|_| self.accepts_member_key));
-            // No single password can stand in for the settings that all nodes have.
-            accepted.extend(
-                self.initial.clone().filter(|_| administrators(users, requirepass).is_empty()),
-            );
-        }
-        PeerPasswords { initial: self.initial.clone(), proved, accepted }
+        PeerPasswords { proved, accepted }
     }
 }
 
-/// The passwords of the administrators, or else those of all users together. Empty: peers need none.
-pub(super) fn accepted_by(
+/// Returns true if a node with these users asks its peers for no password.
+pub(super) fn is_open(users: &UserTable, requirepass: Option<PasswordHash>) -> bool {
+    admitting(users, requirepass, false).is_empty()
+}
+
+/// The credentials of which a caller must prove one. If there is none, the node admits every caller.
+fn admitting(
     users: &UserTable,
     requirepass: Option<PasswordHash>,
-    secrets: &mut Secrets,
-) -> Vec<Secret> {
-    match administrators(users, requirepass).as_slice() {
-        [] => Vec::from_iter(secret_of_all(users, requirepass)),
-        [first, ..] if first.passwords.hashes(requirepass).next().is_none() => Vec::new(),
-        all => {
-            let hashes = all.iter().flat_map(|it| it.passwords.hashes(requirepass));
-            hashes.filter_map(|hash| secrets.of(hash)).collect()
+    accepts_member_key: bool,
+) -> Vec<Credential> {
+    let has_password = |it: &User| it.passwords.hashes(requirepass).next().is_some();
+    let mut credentials = match administrators(users, requirepass).as_slice() {
+        // Without an administrator, a caller needs all passwords. A new node cannot know those that were set at run time, so it
+        // is also admitted if it has the settings with which this node was started.
+        [] if enabled(users).any(has_password) => {
+            vec![Credential::AllPasswords, Credential::Initial]
         }
-    }
+        all @ [first, ..] if has_password(first) => {
+            let hashes = all.iter().flat_map(|it| it.passwords.hashes(requirepass));
+            hashes.map(Credential::Password).collect()
+        }
+        _ => return Vec::new(),
+    };
+    credentials.extend(accepts_member_key.then_some(Credential::MemberKey));
+    credentials
 }
 
 /// The users who can log in and give themselves every permission, or the only user who can log in. `default` comes first.
@@ -129,7 +158,7 @@ fn secret_of_all(users: &UserTable, requirepass: Option<PasswordHash>) -> Option
     secret(&String::from_iter(hashes.map(|hash| hash.to_string())))
 }
 
-/// The password of release 0.1.5, which must not change: the first one of an unrestricted user, or else those of all.
+/// A secret that the last release derives, too: the first password of an unrestricted user, or else those of all.
 fn initial(users: &UserTable) -> Option<Secret> {
     let admin =
         enabled(users).find(|it| it.is_unrestricted() && it.passwords != Passwords::default());
@@ -141,4 +170,38 @@ fn initial(users: &UserTable) -> Option<Secret> {
 
 fn secret(text: &str) -> Option<Secret> {
     Secret::parse(text.as_bytes()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Credential::{AllPasswords, Initial, MemberKey, Password};
+    use super::*;
+
+    #[test]
+    fn each_set_of_users_has_the_credentials_that_admit_a_peer() {
+        let password = |text: &str| Password(PasswordHash::of(text.as_bytes()));
+        for (lines, requirepass, expected) in [
+            ("", None, vec![]),
+            ("", Some("a"), vec![password("a")]),
+            // Any client can become an administrator, so a password would protect nothing.
+            ("admin on >a +@all", None, vec![]),
+            ("default off;admin on >a +@all;reader on >r +get", None, vec![password("a")]),
+            ("default on nopass +get;admin on >a +@all", None, vec![password("a")]),
+            ("default off;x on >x +@all;y on >y +acl", None, vec![password("x"), password("y")]),
+            ("default off;x on >x +@all;y off >y +@all", None, vec![password("x")]),
+            ("default off;reader on >r +get", None, vec![password("r")]),
+            ("default off;x on >x +get;y on >y +get", None, vec![AllPasswords, Initial]),
+            ("default off;x on nopass +get;y on nopass +get", None, vec![]),
+        ] {
+            let requirepass = requirepass.map(|it: &str| PasswordHash::of(it.as_bytes()));
+            let file =
+                String::from_iter(lines.split_terminator(';').map(|it| format!("user {it}\n")));
+            let users = UserTable::parse_file(file.as_bytes(), requirepass).unwrap();
+            assert_eq!(admitting(&users, requirepass, false), expected, "{lines}");
+            // The member key admits further callers, and never closes an open node.
+            let mut with_key = expected.clone();
+            with_key.extend((!expected.is_empty()).then_some(MemberKey));
+            assert_eq!(admitting(&users, requirepass, true), with_key, "{lines}");
+        }
+    }
 }
