@@ -7,7 +7,7 @@ use crate::log::write_codec::logged;
 use crate::offload::work::ReadCost;
 use crate::operation::description::{Memory, WriteDescription};
 use crate::{
-    Glob, HashRead, HashWrite, ListRead, ListWrite, Reply, SetRead, SetWrite, SortedSetRead,
+    Glob, HashRead, HashWrite, ListRead, ListWrite, SetRead, SetWrite, SortedSetRead,
     SortedSetWrite, StreamRead, StreamWrite,
 };
 
@@ -39,12 +39,6 @@ impl<'a> CollectionWrite<'a> {
     #[must_use]
     pub fn may_grow(&self) -> bool {
         self.describe(&[]).memory == Memory::Needed
-    }
-
-    /// Returns false if this reply shows that the write has changed nothing.
-    #[must_use]
-    pub fn may_have_changed(&self, reply: &Reply<'_>) -> bool {
-        self.describe(&[]).changed.by(reply)
     }
 }
 
