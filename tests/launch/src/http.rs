@@ -1,8 +1,11 @@
-//! Minimal client for a node's HTTP interface.
+//! Requests to a node's HTTP interface. They use no proxy, and every status is a response.
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
+
+use ureq::http::Request;
+use ureq::{Agent, Error};
 
 /// Response of a node's HTTP interface.
 #[derive(Clone, Debug)]
@@ -26,22 +29,24 @@ pub fn get(addr: SocketAddr, path: &str) -> io::Result<Response> {
 /// # Errors
 /// As for [`get`].
 pub fn request(addr: SocketAddr, method: &str, path: &str, body: &str) -> io::Result<Response> {
-    const TIMEOUT: Duration = Duration::from_secs(2);
-    let mut stream = TcpStream::connect_timeout(&addr, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    write!(
-        stream,
-        "{method} {path} HTTP/1.1\r\nHost: {addr}\r\nX-Hoard: 1\r\nContent-Length: {}\r\n\
-         Connection: close\r\n\r\n{body}",
-        body.len()
-    )?;
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response)?;
-    let response = String::from_utf8_lossy(&response);
-    let invalid = || {
-        io::Error::new(io::ErrorKind::InvalidData, format!("not an HTTP response: {response:.80}"))
-    };
-    let (head, body) = response.split_once("\r\n\r\n").ok_or_else(invalid)?;
-    let status = head.split(' ').nth(1).and_then(|word| word.parse().ok()).ok_or_else(invalid)?;
-    Ok(Response { status, body: body.to_owned() })
+    const TIMEOUT: Option<Duration> = Some(Duration::from_secs(2));
+    let config = Agent::config_builder()
+        .proxy(None)
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .timeout_connect(TIMEOUT)
+        .timeout_per_read(TIMEOUT);
+    let request = Request::builder()
+        .method(method)
+        .uri(format!("http://{addr}{path}"))
+        .header("X-Hoard", "1")
+        .header("Connection", "close")
+        .body(body)
+        .map_err(io::Error::other)?;
+    let mut response = Agent::from(config.build()).run(request).map_err(Error::into_io)?;
+    let body = response.body_mut().with_config().read_to_vec().map_err(Error::into_io)?;
+    Ok(Response {
+        status: response.status().as_u16(),
+        body: String::from_utf8_lossy(&body).into_owned(),
+    })
 }
