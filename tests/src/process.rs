@@ -10,7 +10,7 @@
 
 mod binary;
 pub mod differential;
-pub mod failover;
+pub mod leaders;
 mod node;
 mod pods;
 mod program;

@@ -15,10 +15,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 pub use collection::CollectionCommand;
-pub use format::{FormatError, read_lines, write_line, write_lines};
-pub use summary::{
-    LostWrite, LostWrites, Outage, Summary, longest_outages, lost_writes, summarize,
-};
+pub use format::write_lines;
+pub use summary::{LostWrite, LostWrites, Summary, lost_writes, summarize};
 
 /// A request of a client, with its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]

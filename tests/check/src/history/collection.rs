@@ -130,31 +130,6 @@ impl CollectionCommand {
         }
     }
 
-    /// The inverse of [`Self::parts`], with the name in lower case.
-    pub(super) fn from_parts(name: &str, arguments: &[Bytes]) -> Option<Self> {
-        let number = |digits| std::str::from_utf8(digits).ok()?.parse().ok();
-        Some(match (name, arguments) {
-            ("lpush", [element]) => Self::PushLeft(element.clone()),
-            ("rpush", [element]) => Self::PushRight(element.clone()),
-            ("lpop", []) => Self::PopLeft,
-            ("rpop", []) => Self::PopRight,
-            ("blpop", [timeout_ms]) => Self::BlockingPopLeft { timeout_ms: number(timeout_ms)? },
-            ("lrange", []) => Self::ListRange,
-            ("sadd", [member]) => Self::SetAdd(member.clone()),
-            ("srem", [member]) => Self::SetRemove(member.clone()),
-            ("sismember", [member]) => Self::SetContains(member.clone()),
-            ("smembers", []) => Self::SetMembers,
-            ("zadd", [score, member]) => {
-                Self::SortedAdd { score: number(score)?, member: member.clone() }
-            }
-            ("zrem", [member]) => Self::SortedRemove(member.clone()),
-            ("zscore", [member]) => Self::SortedScore(member.clone()),
-            ("zpopmin", []) => Self::SortedPopMin,
-            ("zrange", []) => Self::SortedRange,
-            (_, _) => return None,
-        })
-    }
-
     /// The name and all arguments of the Redis command.
     pub(super) fn words(&self, key: &Bytes) -> Vec<Bytes> {
         let (name, variable) = self.parts();

@@ -1,4 +1,4 @@
-//! Statistics of a history that do not need a linearization: counts, outages, lost writes.
+//! Statistics of a history that do not need a linearization: counts and lost writes.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +15,6 @@ pub struct Summary {
     pub refused: usize,
     /// In doubt.
     pub unknown: usize,
-}
-
-/// A period with requests but without successful operations.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outage {
-    /// Start: an operation was active, and the previous successful one had completed.
-    pub start: u64,
-    /// Time of the next successful operation, or the last time in the history.
-    pub end: u64,
 }
 
 /// An acknowledged write that was lost.
@@ -48,14 +39,6 @@ pub struct LostWrites {
     pub lost: Vec<LostWrite>,
 }
 
-impl Outage {
-    /// Length of the outage in the time unit of the history.
-    #[must_use]
-    pub const fn length(self) -> u64 {
-        self.end - self.start
-    }
-}
-
 /// Counts the operations for each outcome.
 #[must_use]
 pub fn summarize(history: &[Operation]) -> Summary {
@@ -68,26 +51,6 @@ pub fn summarize(history: &[Operation]) -> Summary {
         }
     }
     summary
-}
-
-/// Returns the longest outage of each set of keys, if it has one. `set_of` returns the set of a key, for
-/// example its partition, or a constant. An operation counts for the sets of all its keys.
-#[must_use]
-pub fn longest_outages<S: Ord>(
-    history: &[Operation],
-    set_of: impl Fn(&[u8]) -> S,
-) -> BTreeMap<S, Outage> {
-    let mut sets: BTreeMap<S, Vec<&Operation>> = BTreeMap::new();
-    let mut end = 0;
-    for operation in history {
-        end = end.max(operation.completed().unwrap_or(0)).max(operation.invoked);
-        for key in operation.action.keys() {
-            sets.entry(set_of(key)).or_default().push(operation);
-        }
-    }
-    sets.into_iter()
-        .filter_map(|(set, operations)| Some((set, longest_outage(&operations, end)?)))
-        .collect()
 }
 
 /// Returns the lost writes. Compares the acknowledged value with the answer to the last invoked read, for
@@ -124,34 +87,6 @@ pub fn lost_writes(history: &[Operation]) -> LostWrites {
     report
 }
 
-fn longest_outage(operations: &[&Operation], end: u64) -> Option<Outage> {
-    let mut invocations: Vec<u64> = operations.iter().map(|operation| operation.invoked).collect();
-    invocations.sort_unstable();
-    let mut answered: Vec<(u64, u64)> = operations
-        .iter()
-        .filter_map(|operation| match operation.outcome {
-            Outcome::Done { at, .. } => Some((at, operation.invoked)),
-            Outcome::Refused { .. } | Outcome::Unknown => None,
-        })
-        .collect();
-    answered.sort_unstable();
-    // Adds a virtual successful operation at the end of the history.
-    answered.push((end, u64::MAX));
-
-    let mut before = 0;
-    let mut longest: Option<Outage> = None;
-    for (at, invoked) in answered {
-        let first_invocation =
-            invocations.get(invocations.partition_point(|&time| time < before)).copied();
-        let start = first_invocation.unwrap_or(u64::MAX).min(invoked).max(before);
-        if start < at && longest.is_none_or(|longest| longest.length() < at - start) {
-            longest = Some(Outage { start, end: at });
-        }
-        before = at;
-    }
-    longest
-}
-
 /// Returns the value of the only write, and the time of its acknowledgement.
 fn only_write<'a>(operations: &[&'a Operation]) -> Option<(&'a Bytes, u64)> {
     let mut writes = operations.iter().filter(|operation| {
@@ -184,26 +119,10 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_lasts_from_the_first_failure_to_the_next_success() {
+    fn each_outcome_is_counted() {
         let refused = failed(20, "a", Outcome::Refused { at: 21 });
         let history = [set(0, "a"), refused, failed(30, "a", Outcome::Unknown), set(90, "a")];
-        let outages = longest_outages(&history, |_| "all");
-        assert_eq!(outages["all"], Outage { start: 20, end: 95 });
         assert_eq!(summarize(&history), Summary { done: 2, refused: 1, unknown: 1 });
-    }
-
-    #[test]
-    fn a_pause_of_the_clients_is_no_outage() {
-        let outages = longest_outages(&[set(0, "a"), set(500, "a")], |_| ());
-        assert_eq!(outages[&()].length(), 5);
-    }
-
-    #[test]
-    fn each_group_has_its_own_outage_which_may_last_until_the_end() {
-        let history = [set(0, "a"), failed(10, "b", Outcome::Unknown), set(100, "a")];
-        let outages = longest_outages(&history, <[u8]>::to_vec);
-        assert_eq!(outages[b"b".as_slice()], Outage { start: 10, end: 105 });
-        assert_eq!(outages[b"a".as_slice()].length(), 5);
     }
 
     #[test]
