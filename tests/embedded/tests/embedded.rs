@@ -3,12 +3,10 @@
 
 use std::time::Duration;
 
-use scatterhoard_client::embedded::{
-    EmbeddedNode, EmbeddedNodeError, NodeConfig, NodeOptions, Policy,
-};
+use scatterhoard_client::embedded::{EmbeddedNode, EmbeddedNodeError, NodeOptions, Policy};
 use scatterhoard_client::{Cluster as Client, Command, Config, NodeAddr, TlsConfig};
 use scatterhoard_tests::process::certificates::Authority;
-use scatterhoard_tests::process::failover::slots_led_by;
+use scatterhoard_tests::process::leaders::slots_led_by;
 use scatterhoard_tests::process::{Cluster, PortBlock, Ports, runtime, tool, wait_until};
 
 const KEYS_COUNT: usize = 300;
@@ -16,14 +14,12 @@ const KEYS_COUNT: usize = 300;
 /// Timeout, much longer than it takes until a new member leads its share of the partitions.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
-fn node_config(ports: Ports) -> NodeConfig {
-    NodeConfig {
-        listen: ports.listen(),
-        any_key: ports.any_key(),
-        http: ports.http(),
-        peer: ports.peer(),
-        ..NodeConfig::default()
-    }
+fn options_at(ports: Ports) -> NodeOptions {
+    NodeOptions::new()
+        .listen(ports.listen())
+        .any_key(ports.any_key())
+        .http(ports.http())
+        .peer(ports.peer())
 }
 
 #[test]
@@ -32,9 +28,8 @@ fn an_embedded_node_leads_partitions_and_hands_them_over_when_it_leaves() {
     let runtime = runtime();
     let block = PortBlock::reserve();
     let ports = block.ports(0);
-    let config =
-        NodeConfig { join: vec![cluster.ports(0).peer().to_string()], ..node_config(ports) };
-    let peer = runtime.block_on(EmbeddedNode::start(config)).expect("it joins");
+    let options = options_at(ports).join(vec![cluster.ports(0).peer().to_string()]);
+    let peer = runtime.block_on(EmbeddedNode::launch(options)).expect("it joins");
     let first_addr = cluster.ports(0).listen();
     wait_until("the application leads a share", TIMEOUT, || {
         !slots_led_by(first_addr, ports.listen()).is_empty()
@@ -59,15 +54,10 @@ fn an_embedded_node_leads_partitions_and_hands_them_over_when_it_leaves() {
 }
 
 #[test]
-fn options_extend_a_config_and_are_checked_like_flags() {
+fn options_take_effect_and_are_checked_like_flags() {
     let (runtime, block) = (runtime(), PortBlock::reserve());
     let ports = block.ports(0);
-    let options = NodeOptions::from(NodeConfig { maxmemory: 50_000_000, ..NodeConfig::default() })
-        .listen(ports.listen())
-        .any_key(ports.any_key())
-        .http(ports.http())
-        .peer(ports.peer())
-        .maxmemory_policy(Policy::AllKeysLfu);
+    let options = options_at(ports).maxmemory(50_000_000).maxmemory_policy(Policy::AllKeysLfu);
     let refused = runtime.block_on(EmbeddedNode::launch(options.clone().replicas_min(4)));
     assert_eq!(refused.err().unwrap().to_string(), "--min-replicas 4 is more than --replicas 3");
 
@@ -84,36 +74,34 @@ fn options_extend_a_config_and_are_checked_like_flags() {
 fn each_way_to_start_refuses_settings_that_would_open_the_node() {
     let (runtime, dir) = (runtime(), tempfile::tempdir().unwrap());
     let any = ([127, 0, 0, 1], 0).into();
-    let base = || NodeConfig {
-        listen: any,
-        any_key: any,
-        http: any,
-        peer: any,
-        contact_timeout: Duration::ZERO,
-        requirepass: Some("password".to_owned()),
-        unixsocket: Some(dir.path().join("socket")),
-        ..NodeConfig::default()
+    let base = || {
+        NodeOptions::new()
+            .listen(any)
+            .any_key(any)
+            .http(any)
+            .peer(any)
+            .contact_timeout(Duration::ZERO)
+            .requirepass(Some("password".to_owned()))
+            .unixsocket(Some(dir.path().join("socket")))
     };
-    let token = |text: &str| NodeConfig { admin_token: Some(text.to_owned()), ..base() };
-    for (config, flag) in [
+    let token = |text: &str| base().admin_token(Some(text.to_owned()));
+    for (options, flag) in [
         (token(""), "--admin-token-file"),
         (token("\u{feff}\r\n"), "--admin-token-file"),
-        (NodeConfig { unixsocket_mode: Some(770), ..base() }, "--unixsocketperm"),
-        (NodeConfig { tls_client_ca: Some("ca.crt".into()), ..base() }, "--tls"),
+        (base().unixsocket_mode(Some(770)), "--unixsocketperm"),
+        (base().tls_client_ca(Some("ca.crt".into())), "--tls"),
     ] {
         let client = Config::new(Vec::<String>::new());
         for result in [
-            runtime.block_on(EmbeddedNode::start(config.clone())),
-            runtime.block_on(EmbeddedNode::start_with(config.clone(), client)),
-            runtime.block_on(EmbeddedNode::launch(config.into())),
+            runtime.block_on(EmbeddedNode::launch(options.clone())),
+            runtime.block_on(EmbeddedNode::launch_with(options, client)),
         ] {
             let error = result.err().unwrap_or_else(|| panic!("started despite {flag}"));
             assert!(error.to_string().starts_with(flag), "{error}");
         }
     }
-    let harmless =
-        NodeConfig { clients_max: 2_000_000, unixsocket_mode: Some(0o2770), ..token("t") };
-    let node = runtime.block_on(EmbeddedNode::start(harmless)).expect("it starts");
+    let harmless = token("t").unixsocket_mode(Some(0o770));
+    let node = runtime.block_on(EmbeddedNode::launch(harmless)).expect("it starts");
     runtime.block_on(node.stop(Duration::ZERO));
 }
 
@@ -127,11 +115,9 @@ fn an_embedded_node_uses_tls_only_for_other_nodes() {
     let cluster = Cluster::with_flags(1, &[&server.node_flags()[..], &access].concat());
     let other = cluster.ports(0);
     let block = PortBlock::reserve();
-    let node = NodeConfig {
-        join: vec![other.peer().to_string()],
-        requirepass: Some("s3cret".to_owned()),
-        ..node_config(block.ports(0))
-    };
+    let options = options_at(block.ports(0))
+        .join(vec![other.peer().to_string()])
+        .requirepass(Some("s3cret".to_owned()));
     let url = format!("rediss://default:s3cret@localhost:{}", other.listen().port());
     let mut client = Config::new([url]);
     client.connect_timeout = TIMEOUT;
@@ -139,7 +125,7 @@ fn an_embedded_node_uses_tls_only_for_other_nodes() {
     client.request_timeout = TIMEOUT;
     client.tls.insert(TlsConfig::default()).ca_file = Some(authority.ca().into());
     runtime().block_on(async {
-        let node = Box::pin(EmbeddedNode::start_with(node, client)).await.unwrap();
+        let node = Box::pin(EmbeddedNode::launch_with(options, client)).await.unwrap();
         let client = node.cluster();
         let ping = Command::read("PING");
         for addr in [block.ports(0).listen(), other.listen()] {
@@ -153,11 +139,11 @@ fn an_embedded_node_uses_tls_only_for_other_nodes() {
 #[test]
 fn a_node_does_not_start_on_ports_that_are_in_use() {
     let block = PortBlock::reserve();
-    let config = node_config(block.ports(0));
+    let options = options_at(block.ports(0));
     runtime().block_on(async {
-        let peer = EmbeddedNode::start(config.clone()).await.expect("it starts");
+        let peer = EmbeddedNode::launch(options.clone()).await.expect("it starts");
         peer.cluster().set("k", "v").await.expect("it is ready");
-        let second = EmbeddedNode::start(config).await;
+        let second = EmbeddedNode::launch(options).await;
         assert!(matches!(second, Err(EmbeddedNodeError::NotStarted(_))), "the ports are in use");
         peer.leave(Duration::ZERO).await;
     });
