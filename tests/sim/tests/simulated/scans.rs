@@ -18,7 +18,10 @@ const PAUSE: Duration = Duration::from_millis(1500);
 
 /// Creates three nodes that share the leadership of all keys.
 fn filled(seed: u64) -> Cluster {
-    let mut cluster = Cluster::builder(3).build(seed);
+    fill(Cluster::builder(3).build(seed))
+}
+
+fn fill(mut cluster: Cluster) -> Cluster {
     let connection = cluster.open_connection(1, Port::AnyKey);
     let replies =
         cluster.send_command_per_key(&connection, 0..KEYS_COUNT, |key| format!("SET k{key} v"));
