@@ -7,9 +7,9 @@ import { Connection } from "./connection.js";
 import { type Command, type Reply, textOf, throwErrors } from "./resp.js";
 
 /**
- * A user may lack the permission for the first command, and release 0.1.5 lacks the second. With it, the requests that
- * share a connection do not wait for each other: only those for one key need their order. The third keeps the reads of
- * the Next.js handlers at the leader, also in a database with `--replica-reads`.
+ * A user may lack the permission for the first command. With the second, the requests that share a connection do not
+ * wait for each other: only those for one key need their order. The third keeps the reads of the Next.js handlers at
+ * the leader, also in a database with `--replica-reads`.
  */
 const OPTIONAL: readonly Command[] = [
   ["CLIENT", "SETINFO", "LIB-NAME", "scatterhoard-js"],

@@ -9,9 +9,9 @@ from ..errors import Error, NotDone, Unavailable, WrongServer
 
 PROBE = (b"HOARD.PROBE",)
 
-# A user may lack the permission for the first command, and release 0.1.5 lacks the second. With it, the requests that
-# share a connection do not wait for each other: only those for one key need their order. The third keeps the reads of
-# locks at the leader, also in a database with `--replica-reads`.
+# A user may lack the permission for the first command. With the second, the requests that share a connection do not
+# wait for each other: only those for one key need their order. The third keeps the reads of locks at the leader, also
+# in a database with `--replica-reads`.
 _OPTIONAL: tuple[Command, ...] = (
     (b"CLIENT", b"SETINFO", b"LIB-NAME", b"scatterhoard-python"),
     (b"CLIENT", b"INDEPENDENT", b"ON"),

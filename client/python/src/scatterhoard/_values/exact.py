@@ -340,7 +340,6 @@ def are_rows(value: Any, decoded: Any) -> bool:
 def _collection_difference(value: Any, decoded: Any, mode: Mode) -> Patch | None:
     kind = type(value)
     if mode is not Mode.WHOLE and are_rows(value, decoded):
-        # Release 0.1.5 takes the last part for the name of another type, and so reads lists.
         return [kind.__name__, "of tuples"]
     factory = value.default_factory if kind is defaultdict else None
     is_like = mode is not Mode.WHOLE and kind is type(decoded) and len(value) == len(decoded)
