@@ -219,7 +219,7 @@ class ChartTest(ClusterTest):
         backups = "backup.enabled=true,backup.existingClaim=backups,backup.keep=2"
         shell(f"git archive --prefix=released/ {COMMIT}:{CHART} | tar --extract --directory '{OUT}'")
         # With --reuse-values, all upgrades of this release lack the values that were added since.
-        self.install("cache", f"image.tag={RELEASED},{backups}", OUT / "released")
+        self.install("cache", f"image.tag={RELEASED},maxmemoryPolicy=allkeys-lru,{backups}", OUT / "released")
         self.start_writer()
         self.verify(f"install {RELEASED}")
 

@@ -34,6 +34,7 @@ CHECKS = [
 # These install packages, or wait for many failovers.
 LONG_CHECKS = [
     ("docs/getting-started.md docs/tutorials/javascript.md docs/tutorials/python.md docs/guides/*.md", FOLLOW),
+    ("docs/concepts/cluster.md", FOLLOW),
     ("docs/operate/load-balancers.md", f"{PYTHON} tests/pages/load_balancer.py"),
     ("docs/library/nextjs.md", f"{NODE} test/packaged/next.test.js"),
     ("docs/migrate/migration.md", '"$LIBRARIES_PYTHON" tests/libraries/migration.py --port $HOARD_TEST_PORT --out run'),
