@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .timeout_hard(Duration::from_secs(5))
         .report_to(LogTable::every(Duration::from_secs(60)))
         .build()?
-        .with_source(Database::open(file)?);
+        .with_source(Database::open(file).await?);
     let listener = TcpListener::bind(listen).await?;
     println!("http://{}", listener.local_addr()?);
     axum::serve(listener, service::routes(articles)).await?;

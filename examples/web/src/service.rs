@@ -9,7 +9,7 @@ use scatterhoard_client::cache::{AfterStore, LoadError, SourceError, SourcedCach
 use scatterhoard_client::stats::ReadCounts;
 use serde_json::{Value, json};
 
-use crate::database::{Article, ArticleId, Database, DatabaseError};
+use crate::database::{Article, ArticleId, Database};
 
 /// The database with its cache.
 type Articles = SourcedCache<ArticleId, Article, Database>;
@@ -51,7 +51,7 @@ async fn remove(State(articles): State<Articles>, Path(id): Path<ArticleId>) -> 
     written(articles.remove(&id).await)
 }
 
-fn written(outcome: Result<(), SourceError<DatabaseError>>) -> Response {
+fn written(outcome: Result<(), SourceError<sqlx::Error>>) -> Response {
     match outcome {
         Ok(()) => StatusCode::NO_CONTENT.into_response(),
         // The database is written. The caches of other processes are invalidated as soon as the cluster
