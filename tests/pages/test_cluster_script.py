@@ -1,40 +1,146 @@
-"""`scripts/cluster` loses no data, and touches only its own files and processes.
+"""The clusters of `scripts/cluster` lose no data, and the script touches only its own files and processes.
 
 HOARD_BIN is the path of the binary, and HOARD_TEST_PORT the first of the free ports.
 """
 
 import os
+import re
 import shutil
 import subprocess
+import sys
 import tempfile
+import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 SCRIPT = Path(__file__).resolve().parents[2] / "scripts/cluster"
+HOARD = os.path.abspath(os.environ["HOARD_BIN"])
 PORT = int(os.environ["HOARD_TEST_PORT"])
+# Many times the duration of a failover.
+FAILOVER_SECONDS = 15
 
 
-def redis(*words, port=PORT + 1000, value=None):
+def redis(*words, port=PORT + 1000, value=None, timeout=None):
     command = ["redis-cli", "-p", str(port), *words]
-    return subprocess.run(command, input=value, capture_output=True, check=False).stdout.decode().strip()
+    return subprocess.run(command, input=value, capture_output=True, timeout=timeout, check=False).stdout.decode().strip()
 
 
-class ClusterScriptTest(unittest.TestCase):
+def replies(commands):
+    """Sends the commands to the any-key port of the last node that answers."""
+    text = "".join(f"{it}\n" for it in commands).encode()
+    for node in 4, 3, 2, 1:
+        with suppress(subprocess.TimeoutExpired):
+            if answer := redis(port=PORT + 1000 + node - 1, value=text, timeout=10):
+                return answer.splitlines()
+    return []
+
+
+def eventually(check, *arguments):
+    deadline = time.monotonic() + FAILOVER_SECONDS
+    while True:
+        try:
+            return check(*arguments)
+        except AssertionError:
+            if time.monotonic() > deadline:
+                raise
+        time.sleep(0.2)
+
+
+class ClusterTest(unittest.TestCase):
+    """Has a folder for a cluster, and prints the ends of its logs after a failure."""
+
+    nodes_count = 3
+
+    def run(self, result):
+        before = len(result.failures + result.errors)
+        with tempfile.TemporaryDirectory() as top:
+            self.top = Path(top)
+            super().run(result)
+            if len(result.failures + result.errors) > before:
+                for log in sorted(self.top.glob("*/*/log")):
+                    lines = log.read_text(errors="replace").splitlines()
+                    print(f"\nthe end of {log}:", *lines[-30:], sep="\n    ", file=sys.stderr)
+
     def setUp(self):
-        self.top = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.dir = self.top / "app [v2]"
         self.addCleanup(self.cluster, "down")
 
     def attempt(self, command, *words, folder=None, cwd=None, hoard=None):
-        port = ["--port", str(PORT), "1"] if command == "up" else []
+        port = ["--port", str(PORT), str(self.nodes_count)] if command == "up" else []
         arguments = [SCRIPT, command, "--dir", folder or self.dir, *port, *words]
-        env = {**os.environ, "HOARD_BIN": hoard or os.environ["HOARD_BIN"]}
+        env = {**os.environ, "HOARD_BIN": hoard or HOARD}
         return subprocess.run(arguments, cwd=cwd or self.top, env=env, capture_output=True, text=True, check=False)
 
     def cluster(self, *words, **options):
         result = self.attempt(*words, **options)
-        self.assertEqual(result.returncode, 0, result.stderr)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        return result.stdout
+
+    def write(self, first, last):
+        """Sets the keys to their numbers. Every write must be acknowledged."""
+        numbers = range(first, last + 1)
+        self.assertEqual(replies(f"SET key:{it} {it}" for it in numbers), ["OK"] * len(numbers))
+
+    def verify(self, last):
+        numbers = [str(it) for it in range(1, last + 1)]
+        self.assertEqual(replies(f"GET key:{it}" for it in numbers), numbers)
+
+
+class Failover(ClusterTest):
+    def ready(self, *nodes):
+        for node in nodes:
+            command = [HOARD, "ready", "--wait", "60s", "--http", f"127.0.0.1:{PORT + 2000 + node - 1}"]
+            result = subprocess.run(command, capture_output=True, text=True, check=False)
+            self.assertEqual(result.returncode, 0, f"node {node} is not ready: {result.stdout}{result.stderr}")
+
+    def test_all_keys_survive_a_kill_a_pause_another_node_and_a_stop(self):
+        self.cluster("up")
+        self.cluster("status")
+        self.write(1, 200)
+        self.verify(200)
+
+        self.cluster("kill", "1")
+        eventually(self.write, 201, 300)
+        eventually(self.verify, 300)
+        self.cluster("start", "1")
+        self.ready(1, 2, 3)
+        self.verify(300)
+
+        self.cluster("pause", "2")
+        eventually(self.write, 301, 400)
+        eventually(self.verify, 400)
+        self.cluster("resume", "2")
+        self.ready(1, 2, 3)
+        self.verify(400)
+
+        self.cluster("add")
+        self.verify(400)
+        self.cluster("stop", "3")
+        self.ready(1, 2, 4)
+        eventually(self.verify, 400)
+        self.cluster("start", "3")
+        self.ready(1, 2, 3, 4)
+        self.verify(400)
+
+
+class Options(ClusterTest):
+    def test_the_command_that_is_printed_for_tls_works(self):
+        (command,) = re.findall(r"(?m)^ *try: (.*)", self.cluster("up", "--tls"))
+        self.assertEqual(subprocess.check_output(["bash", "-c", command], text=True), "OK\n")
+        self.cluster("status")
+
+    def test_the_keys_survive_down_with_data(self):
+        self.cluster("up", "--data")
+        self.write(1, 50)
+        self.cluster("down")
+        self.cluster("up", "--data")
+        self.verify(50)
+
+
+class Mistakes(ClusterTest):
+    nodes_count = 1
 
     def test_data_is_protected_also_in_a_moved_folder(self):
         self.cluster("up", "--data")
@@ -101,7 +207,7 @@ class ClusterScriptTest(unittest.TestCase):
         self.assertEqual((self.dir / "extra").stat().st_mode & 0o777, 0o600)
 
     def test_a_node_starts_again_without_the_first_binary_and_from_another_folder(self):
-        hoard = shutil.copy(os.environ["HOARD_BIN"], self.top / "hoard")
+        hoard = shutil.copy(HOARD, self.top / "hoard")
         (self.top / "users.acl").write_text("user default on nopass ~* &* +@all\n")
         self.cluster("up", "--data", "--", "--acl-file", "users.acl", hoard=hoard)
         self.cluster("stop", "1")
