@@ -93,7 +93,7 @@ fn a_waiting_node_joins_after_the_upgrade_and_the_others_follow() {
         }
         assert_all_have(&mut cluster, "v0");
         upgrade(&mut cluster);
-        assert_eq!(cluster.versions(1).1, ClusterVersion::LATEST.number().into());
+        assert_eq!(cluster.versions(1).1, u64::from(ClusterVersion::LATEST.number()));
     }
 }
 
