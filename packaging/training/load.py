@@ -15,9 +15,9 @@ from typing import TypeVar
 import application_episodes
 import collection_episodes
 import string_episodes
+from clusters import Cluster
 from connection import Connection, Endpoint, TransientError
 from conversations import CONVERSATIONS
-from nodes import Cluster
 from scope import Commands, Episode, Scope
 
 T = TypeVar("T")

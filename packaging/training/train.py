@@ -16,12 +16,14 @@ from functools import partial
 from pathlib import Path
 from random import Random
 
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests/launch/python"))
+
 import application_episodes
 import collection_episodes
 import string_episodes
+from clusters import Cluster, create_certificate, running
 from connection import Command, Connection, Endpoint, TrainingError, as_map, sent_names
 from load import BULK, CONCURRENT, MEDIUM, PIPELINED, SINGLE, SMALL, Load, Target
-from nodes import Cluster, create_certificate, running
 from scope import Commands, Scope
 
 # The commands of these ACL categories must be sent, and so must all extensions.
@@ -60,7 +62,7 @@ def prepare(load: Load, endpoints: list[Endpoint]) -> None:
 def one_node(run: Run) -> None:
     with running(run.binary, run.folder / "one", 1, ["--standalone"]) as cluster:
         load = Load(cluster, run.random, run.scale)
-        endpoint = Endpoint(cluster.nodes[0].any_key_port)
+        endpoint = Endpoint(cluster.nodes[0].port)
         prepare(load, [endpoint])
         load.applications(Target(endpoint, is_unsharded=True), 4)
         load.lone_requests(Target(endpoint), 3)
@@ -91,7 +93,7 @@ def full_cache(run: Run) -> None:
     flags = ["--standalone", "--threads=2", "--maxmemory=12mb", "--activedefrag=yes"]
     with running(run.binary, run.folder / "full", 1, flags) as cluster:
         load = Load(cluster, run.random, run.scale)
-        endpoint = Endpoint(cluster.nodes[0].any_key_port)
+        endpoint = Endpoint(cluster.nodes[0].port)
         for policy, compression in (
             ("allkeys-lru", "no"),
             ("allkeys-lfu", "no"),
@@ -107,7 +109,7 @@ def full_cache(run: Run) -> None:
 
 def by_role(cluster: Cluster) -> list[Endpoint]:
     """Returns the endpoints of the unsharded database 1, with its leader first."""
-    endpoints = {node.folder.name: Endpoint(node.any_key_port, ("SELECT 1",)) for node in cluster.nodes}
+    endpoints = {node.name: Endpoint(node.port, ("SELECT 1",)) for node in cluster.nodes}
     with Connection(endpoints["n1"]) as client:
         leader = as_map(client.call("SET leader 1", "HOARD.INSPECT leader"))[b"leader"].decode()
     return [endpoints.pop(leader), *endpoints.values()]
@@ -116,7 +118,7 @@ def by_role(cluster: Cluster) -> list[Endpoint]:
 def three_nodes(run: Run) -> None:
     with running(run.binary, run.folder / "three", 3, []) as cluster:
         load = Load(cluster, run.random, run.scale)
-        sharded = [Endpoint(node.any_key_port) for node in cluster.nodes]
+        sharded = [Endpoint(node.port) for node in cluster.nodes]
         prepare(load, sharded)
         leader, follower, other = load.retry(lambda: by_role(cluster))
         load.run(Target(leader), SINGLE, [application_episodes.writes] * load.scaled(700), SMALL)
@@ -147,7 +149,7 @@ def files_and_tls(run: Run) -> None:
     flags += ["--data-dir=data", "--fsync=everysec", "--maxmemory-policy=allkeys-lru", "--divide-plain-multi=yes"]
     with running(run.binary, run.folder / "files", 1, flags) as cluster:
         load = Load(cluster, run.random, run.scale)
-        admin = Endpoint(cluster.nodes[0].any_key_port, tls=tls)
+        admin = Endpoint(cluster.nodes[0].port, tls=tls)
         user = Endpoint(admin.port, ("AUTH app training",), tls)
         load.retry(lambda: call(admin, USER))
         prepare(load, [admin])
@@ -157,7 +159,7 @@ def files_and_tls(run: Run) -> None:
         cluster.restart()
         cluster.add(2)
         cluster.wait_until_ready()
-        admins = [Endpoint(node.any_key_port, tls=tls) for node in cluster.nodes]
+        admins = [Endpoint(node.port, tls=tls) for node in cluster.nodes]
         prepare(load, admins)
         load.applications(Target(user), 0.4)
         load.conversations(user, admins[1], 0.1)
@@ -183,7 +185,7 @@ def main() -> None:
             began = time.monotonic()
             try:
                 stage(run)
-            except (TrainingError, OSError, subprocess.TimeoutExpired) as error:
+            except (TrainingError, AssertionError, OSError, subprocess.TimeoutExpired) as error:
                 sys.exit("\n".join([f"training: {stage.__name__}: {error}", *getattr(error, "__notes__", [])]))
             print(f"training: {stage.__name__} took {time.monotonic() - began:.0f} s", file=sys.stderr)
 

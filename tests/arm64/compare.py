@@ -1,7 +1,7 @@
 """Compares hoard for ARM64, under qemu, with hoard for x86-64: replies, data folders, and a cluster of both.
 
-The commands and the client are those of packaging/training, which must be in PYTHONPATH. QEMU_LD_PREFIX is the folder
-with the C library of ARM64.
+The commands and the client are those of packaging/training, which must be in PYTHONPATH with tests/launch/python.
+QEMU_LD_PREFIX is the folder with the C library of ARM64.
 """
 
 import argparse
@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from itertools import product
@@ -21,7 +21,7 @@ from typing import Any, TypeVar
 import collection_episodes
 import string_episodes
 from connection import Command, Connection, Endpoint, TransientError, as_map
-from nodes import ANY_KEY, PEER, Node
+from nodes import ANY_KEY, Node, join_flag, stop_all, until
 from scope import Scope
 
 T = TypeVar("T")
@@ -79,22 +79,11 @@ class Setup:
     port: int
     out: Path
 
-    @contextmanager
-    def node(self, program: list[str], number: int, folder: str, *flags: str) -> Iterator[Node]:
-        """Runs a node whose keys are all in one partition, and does not wait for it."""
+    def node(self, program: list[str], number: int, folder: str, *flags: str) -> Node:
+        """Starts a node whose keys are all in one partition, and does not wait for it."""
         port = self.port + number
-        command = [*program, "node", "--standalone", f"--name={folder}", "--data-dir=data", "--state-dir=.", *PATIENT_FLAGS]
-        command += [f"--listen=127.0.0.1:{port}", f"--any-key=127.0.0.1:{port + ANY_KEY}", *flags]
-        node = Node(command, port, self.out / folder)
-        try:
-            yield node
-        finally:
-            kill(node)
-
-
-def kill(node: Node) -> None:
-    node.process.kill()
-    node.process.wait()
+        own = ["--standalone", "--data-dir=data", f"--any-key=127.0.0.1:{port + ANY_KEY}", *PATIENT_FLAGS]
+        return Node(self.out / folder, port, *own, *flags, program=program)
 
 
 def retry(node: Node, action: Callable[[Connection], T]) -> T:
@@ -102,7 +91,7 @@ def retry(node: Node, action: Callable[[Connection], T]) -> T:
     deadline = time.monotonic() + WAIT_SECONDS_MAX
     while True:
         try:
-            with Connection(Endpoint(node.any_key_port)) as client:
+            with Connection(Endpoint(node.port)) as client:
                 return action(client)
         except (TransientError, ConnectionRefusedError):
             if time.monotonic() > deadline or node.process.poll() is not None:
@@ -112,11 +101,7 @@ def retry(node: Node, action: Callable[[Connection], T]) -> T:
 
 def wait_until_ready(*nodes: Node) -> None:
     """Checks the whole cluster. A restarted node serves clients before its replicas vote, and a kill would then end the quorum."""
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not all(node.is_ready("/ready?cluster") for node in nodes):
-        if time.monotonic() > deadline:
-            sys.exit(f"the nodes are not ready after {WAIT_SECONDS_MAX} s")
-        time.sleep(0.5)
+    until(lambda: all(node.is_ready("/ready?cluster") for node in nodes), WAIT_SECONDS_MAX, pause_seconds=0.5)
 
 
 def episodes(tag: str, sizes: list[int]) -> Iterator[list[Command]]:
@@ -184,10 +169,8 @@ def single_nodes(setup: Setup) -> None:
         with setup.node(first, 0, "a") as a, setup.node(second, 1, "b") as b:
             for node in (a, b):
                 wait_until_ready(node)
-                check_contents(f"in the folder {node.folder.name} of the other program, {when}", expected, node)
-                node.process.terminate()
-                if code := node.process.wait(WAIT_SECONDS_MAX):
-                    sys.exit(f"node {node.folder.name} has exited with {code}")
+                check_contents(f"in the folder {node.name} of the other program, {when}", expected, node)
+                stop_all([node], WAIT_SECONDS_MAX)
 
 
 def leader_name(client: Connection) -> str:
@@ -197,21 +180,21 @@ def leader_name(client: Connection) -> str:
 
 def mixed_cluster(setup: Setup) -> None:
     """Without the one node for x86-64, an emulated node must lead. That is killed in turn."""
-    flags = ["--min-replicas=2", "--join=" + ",".join(f"127.0.0.1:{setup.port + it + PEER}" for it in range(3))]
+    flags = ["--min-replicas=2", join_flag(range(setup.port, setup.port + 3))]
     with ExitStack() as stack:
         reference = stack.enter_context(setup.node(setup.x86, 3, "reference"))
         programs = enumerate([setup.x86, setup.arm, setup.arm])
         x86, *arm = (stack.enter_context(setup.node(it, number, f"n{number}", *flags)) for number, it in programs)
         wait_until_ready(reference, x86, *arm)
         check_replies(list(episodes("all", [20])), reference, x86)
-        kill(x86)
+        x86.kill()
         check_contents("without the node for x86-64", retry(reference, contents), arm[0])
         check_replies(list(episodes("arm", [20])), reference, arm[0])
         x86.start()
         wait_until_ready(x86)
         leader = retry(x86, leader_name)
-        kill(next((it for it in arm if it.folder.name == leader), arm[0]))
-        killed = "follower" if leader == x86.folder.name else "leader"
+        next((it for it in arm if it.name == leader), arm[0]).kill()
+        killed = "follower" if leader == x86.name else "leader"
         check_contents(f"after a kill of an emulated {killed}", retry(reference, contents), x86)
 
 

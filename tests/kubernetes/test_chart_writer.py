@@ -12,7 +12,8 @@ import container
 import redis
 from container import Object
 from last_release import COMMIT
-from servers import PATIENCE, PORT, Node, until
+from nodes import HOARD, HTTP, PATIENCE, Process, until
+from servers import PORT
 from test_chart import (
     CHART,
     CLIENT_CA,
@@ -65,19 +66,12 @@ def prepare(pod: Object, objects: dict[str, Object], root: Path) -> tuple[list[s
     return arguments, {name: localize(it) for name, it in variables.items()}
 
 
-class PodNode(Node):
-    """A single node with the variables of a pod."""
-
-    def __init__(self, folder: Path, variables: dict[str, str]) -> None:
-        # Without the names that only the DNS of Kubernetes has.
-        omitted = ["HOARD_JOIN", "HOARD_EXCLUSIVE_NAME", "HOARD_ADVERTISE_HOSTNAME", "HOARD_PREFERRED_ENDPOINT_TYPE"]
-        self._variables = {name: it for name, it in variables.items() if name not in omitted}
-        self._variables["HOARD_STATE_DIR"] = str(folder)
-        super().__init__(folder, 0)
-
-    def start(self) -> None:
-        with self.log.open("a") as log:
-            self.process = subprocess.Popen(self.command[:2], stdout=log, stderr=log, env=self._variables)
+def start_node(folder: Path, variables: dict[str, str]) -> Process:
+    """Starts a single node with the variables of a pod."""
+    # Without the names that only the DNS of Kubernetes has.
+    omitted = ["HOARD_JOIN", "HOARD_EXCLUSIVE_NAME", "HOARD_ADVERTISE_HOSTNAME", "HOARD_PREFERRED_ENDPOINT_TYPE"]
+    kept = {name: it for name, it in variables.items() if name not in omitted}
+    return Process(folder, [HOARD, "node"], f"127.0.0.1:{PORT + HTTP}", kept | {"HOARD_STATE_DIR": str(folder)})
 
 
 class WriterTest(unittest.TestCase):
@@ -95,7 +89,7 @@ class WriterTest(unittest.TestCase):
         writer, node = (
             objects[it]["spec"]["template"] for it in [f"Deployment/{NAME}", "StatefulSet/cache-scatterhoard"]
         )
-        server = PodNode(self.folder, prepare(node, objects, self.folder / "node")[1])
+        server = start_node(self.folder / "state", prepare(node, objects, self.folder / "node")[1])
         self.addCleanup(server.kill)
         until(server.is_ready)
         probes = find_all(writer, "httpGet")

@@ -4,60 +4,31 @@ Clients increase counters all the time. After each step, they must reach the lea
 may be lost. The variables are those of run.py.
 """
 
-import os
 import re
-import signal
 import socket
 import subprocess
 import tempfile
 import threading
 import time
-import urllib.request
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from nodes import HOARD, HTTP, PATIENCE, PEER, Process, until, wait_until_ready
 from run import BLOCK, PORT, ROOT, adapt
 
 HOSTS = ["127.0.0.5", "127.0.0.6", "127.0.0.7"]
 BALANCER = ("127.0.0.10", PORT)
-# Only a failing test waits for so long.
-PATIENCE_SECONDS = 90
 
 
-def until(what, condition):
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not (result := condition()):
-        assert time.monotonic() < deadline, f"never true: {what}"
-        time.sleep(0.05)
-    return result
+def start_node(folder, host):
+    command = [HOARD, "node", "--standalone", "--any-key", f"{host}:{PORT}", "--state-dir", "."]
+    command += ["--join", ",".join(f"{it}:{PORT + PEER}" for it in HOSTS)]
+    return Process(folder / host, command, f"{host}:{PORT + HTTP}", {})
 
 
-class Node:
-    def __init__(self, folder, host):
-        self._host = host
-        self._log = folder / f"{host}.log"
-        self._command = [os.environ["HOARD_BIN"], "node", "--standalone", "--any-key", f"{host}:{PORT}"]
-        self._command += ["--state-dir", folder / host, "--join", ",".join(f"{it}:{PORT + 10000}" for it in HOSTS)]
-        self.start()
-
-    def start(self):
-        with self._log.open("a") as log:
-            self.process = subprocess.Popen(self._command, stdout=log, stderr=log, env={})
-
-    def stop(self, signal_number=signal.SIGKILL):
-        self.process.send_signal(signal_number)
-        self.process.wait(PATIENCE_SECONDS)
-
-    def get(self, path):
-        """Returns None unless the request succeeds."""
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with suppress(OSError), opener.open(f"http://{self._host}:{PORT + 2000}{path}", timeout=5) as response:
-            return response.read().decode()
-        return None
-
-    def forwarded_count(self):
-        found = re.search(r"^hoard_forwarded_commands_total (\d+)", self.get("/metrics") or "", re.MULTILINE)
-        return int(found[1]) if found else 0
+def forwarded_count(node):
+    found = re.search(rb"^hoard_forwarded_commands_total (\d+)", node.http("/metrics"), re.MULTILINE)
+    return int(found[1]) if found else 0
 
 
 class Client(threading.Thread):
@@ -72,7 +43,7 @@ class Client(threading.Thread):
 
     def run(self):
         while True:
-            with suppress(OSError), socket.create_connection(BALANCER, PATIENCE_SECONDS) as connection:
+            with suppress(OSError), socket.create_connection(BALANCER, PATIENCE) as connection:
                 self._count(connection)
             time.sleep(0.02)
 
@@ -91,19 +62,15 @@ class Client(threading.Thread):
 
 def wait_for_direct_clients(step, nodes, clients):
     def is_direct():
-        forwarded = [node.forwarded_count() for node in nodes]
+        forwarded = [forwarded_count(node) for node in nodes]
         targets = [client.acknowledged + 50 for client in clients]
         pairs = list(zip(clients, targets, strict=True))
-        until(f"all clients write {step}", lambda: all(client.acknowledged >= target for client, target in pairs))
-        return forwarded == [node.forwarded_count() for node in nodes]
+        until(lambda: all(client.acknowledged >= target for client, target in pairs))
+        return forwarded == [forwarded_count(node) for node in nodes]
 
-    until(f"nothing is forwarded {step}", is_direct)
+    until(is_direct)
     assert not any(client.lost for client in clients), [client.lost for client in clients]
     print(f"all clients reach the leader {step}", flush=True)
-
-
-def wait_for_cluster(nodes):
-    until("the cluster is ready", lambda: all(node.get("/ready?cluster") for node in nodes))
 
 
 def check(folder, stack):
@@ -113,22 +80,20 @@ def check(folder, stack):
     # HAProxy may start first.
     haproxy = stack.enter_context(subprocess.Popen(["/usr/sbin/haproxy", "-q", "-f", folder / "haproxy.cfg"]))
     stack.callback(haproxy.kill)
-    nodes = [Node(folder, host) for host in HOSTS]
-    for node in nodes:
-        stack.callback(node.stop)
+    nodes = [stack.enter_context(start_node(folder, host)) for host in HOSTS]
     clients = [Client(number) for number in range(6)]
-    wait_for_cluster(nodes)
+    wait_until_ready(nodes, "/ready?cluster")
     wait_for_direct_clients("after the start", nodes, clients)
 
-    leader = until("a node leads", lambda: next((node for node in nodes if node.get("/ready?leader=0")), None))
-    leader.stop()
-    wait_for_direct_clients("after it was killed", nodes, clients)
+    leader = until(lambda: next((node for node in nodes if node.is_ready("/ready?leader=0")), None))
+    leader.kill()
+    wait_for_direct_clients("after it was killed", [it for it in nodes if it is not leader], clients)
     leader.start()
-    wait_for_cluster(nodes)
+    wait_until_ready(nodes, "/ready?cluster")
     for number, node in enumerate(nodes, 1):
-        node.stop(signal.SIGTERM)
+        node.stop()
         node.start()
-        wait_for_cluster(nodes)
+        wait_until_ready(nodes, "/ready?cluster")
         wait_for_direct_clients(f"after the restart of node {number}", nodes, clients)
 
 

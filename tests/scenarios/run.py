@@ -10,10 +10,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "client/python/tests"))
+sys.path += [str(Path(__file__).resolve().parents[2] / it) for it in ("client/python/tests", "tests/launch/python")]
 
+from nodes import join_flag, wait_until_ready
 from processes import COMMANDS, Driver
-from servers import PATIENCE, PORT, Node, until
+from servers import PATIENCE, PORT, Node
 from steps import Run, process_names
 
 # Most runs wait most of the time.
@@ -114,14 +115,11 @@ def main() -> int:
     scenarios = [it for it in scenarios if any(word in f"{it.file} {it.title}" for word in options.words or [""])]
     if not any(any(it.casts(options.languages)) for it in scenarios):
         parser.error("no scenario has these words and languages")
-    peers = ",".join(f"127.0.0.1:{PORT + 10000 + offset}" for offset in range(options.nodes))
-    flags = ["--partitions", "3", "--max-value", "64kb", *(["--join", peers] if options.nodes > 1 else [])]
+    join = [join_flag(range(PORT, PORT + options.nodes))] if options.nodes > 1 else []
+    flags = ["--partitions", "3", "--max-value", "64kb", *join]
     with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
-        nodes = []
-        for offset in range(options.nodes):
-            nodes.append(Node(Path(folder), offset, *flags))
-            stack.callback(nodes[-1].kill)
-        until(lambda: all(node.is_ready() for node in nodes))
+        nodes = [stack.enter_context(Node(Path(folder), offset, *flags)) for offset in range(options.nodes)]
+        wait_until_ready(nodes)
         results = asyncio.run(play_all(scenarios, options, nodes, options.logs or Path(folder)))
     print(f"{sum(results)} of {len(results)} runs of {len(scenarios)} scenarios passed")
     return 0 if all(results) else 1

@@ -16,7 +16,7 @@ from random import Random
 from activities import ACTIVITIES, Site, clean_up
 from growth import NODE_VARIABLES, History, Process, node_bytes
 from load import Load
-from servers import PATIENCE, Cluster, DirectCluster, Relay
+from servers import Cluster, DirectCluster, Relay
 from table import DATABASES, Table
 from train import call, prepare
 
@@ -38,7 +38,7 @@ def start(stack: ExitStack, options: argparse.Namespace) -> Site:
         for node in cluster.nodes:
             stack.enter_context(closing(Relay(("127.0.0.2", node.cluster_port), node.cluster_port)))
     else:
-        cluster = stack.enter_context(closing(DirectCluster(options.out, *FLAGS, "--fsync=everysec")))
+        cluster = stack.enter_context(closing(DirectCluster(options.out, *FLAGS, "--data-dir=data", "--fsync=everysec")))
     cluster.wait_until_ready()
     urls = [it.url() for it in cluster.nodes]
     table = Table(stack, options.database, urls, options.out) if "rows" in options.only else None
@@ -47,8 +47,7 @@ def start(stack: ExitStack, options: argparse.Namespace) -> Site:
 
 def restart_last_node(cluster: Cluster, stop: signal.Signals) -> None:
     node = cluster.nodes[-1]
-    node.process.send_signal(stop)
-    node.process.wait(PATIENCE)
+    node.stop(stop)
     node.start()
     cluster.wait_until_ready()
 

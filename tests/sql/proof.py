@@ -94,7 +94,7 @@ class Producer:
 
 class Proof:
     def __init__(self, stack: contextlib.ExitStack, folder: Path, rust: Path, seconds: int, server: str) -> None:
-        self.cluster = stack.enter_context(contextlib.closing(DirectCluster(folder)))
+        self.cluster = stack.enter_context(contextlib.closing(DirectCluster(folder, "--data-dir=data")))
         self.database = stack.enter_context(contextlib.closing(SERVERS[server](folder / f"{server}.log")))
         self.database.execute(TABLE)
         last = int(2 * (seconds + 10 * PATIENCE) / STEP_SECONDS)

@@ -17,6 +17,7 @@ from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent
 sys.path += [str(it) for it in (TESTS.parent / "src", TESTS / "django_queries", TESTS.parents[2] / "tests/sql")]
+sys.path.append(str(TESTS.parents[2] / "tests/launch/python"))
 
 import django  # noqa: E402
 from django.conf import settings  # noqa: E402

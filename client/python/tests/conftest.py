@@ -38,12 +38,9 @@ class Blocking:
 
 @pytest.fixture(scope="session")
 def node(tmp_path_factory):
-    node = Node(tmp_path_factory.mktemp("node"), 0, "--partitions", "4")
-    try:
+    with Node(tmp_path_factory.mktemp("node"), 0, "--partitions", "4") as node:
         until(node.is_ready)
         yield node
-    finally:
-        node.kill()
 
 
 @pytest.fixture(scope="session")

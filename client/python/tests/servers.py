@@ -1,35 +1,23 @@
 """Real nodes for the tests, and relays that can cut their connections.
 
-`HOARD_BIN` is the path of `hoard`. `HOARD_TEST_PORT` is the first of ten free ports; nodes also use those that are
-1000, 2000 and 10000 higher, and workers those that are 3000 higher.
+`HOARD_TEST_PORT` is the first of ten free ports; nodes also use those that are 1000, 2000 and 10000 higher, and workers
+those that are 3000 higher. tests/launch/python must be in the path.
 """
 
 import contextlib
 import json
 import os
-import signal
 import socket
-import subprocess
 import threading
 import time
-import urllib.request
 from pathlib import Path
 
+import nodes
 import redis
+from nodes import PATIENCE, PEER, join_flag, until
 
 ROOT = Path(__file__).resolve().parents[3]
 PORT = int(os.environ.get("HOARD_TEST_PORT", "21001"))
-# Only a failing test waits for so long.
-PATIENCE = 90
-
-
-def until(condition):
-    """Returns the first result that is true."""
-    deadline = time.monotonic() + PATIENCE
-    while not (result := condition()):
-        assert time.monotonic() < deadline, "the condition never became true"
-        time.sleep(0.01)
-    return result
 
 
 def start_thread(target, *args):
@@ -44,47 +32,12 @@ def is_listening(port):
     return False
 
 
-class Node:
+class Node(nodes.Node):
     def __init__(self, folder, offset, *flags):
-        self.cluster_port = PORT + offset
-        self.port, self.http_port, self.peer_port = (self.cluster_port + it for it in (1000, 2000, 10000))
-        self.name = f"n{offset}"
-        self.log = folder / f"{self.name}.log"
-        self.command = [os.environ.get("HOARD_BIN", ROOT / "target/debug/hoard"), "node", "--name", self.name]
-        self.command += ["--listen", f"127.0.0.1:{self.cluster_port}", "--state-dir", folder / self.name, *flags]
-        if "--join" not in flags:
+        if not any(str(it).startswith("--join") for it in flags):
             # Otherwise it would keep its keys across a restart.
-            self.command += ["--fsync", "off"]
-        self.start()
-
-    def start(self):
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("HOARD_")}
-        with self.log.open("a") as log:
-            self.process = subprocess.Popen(self.command, stdout=log, stderr=log, env=environment)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    @contextlib.contextmanager
-    def paused(self):
-        self.process.send_signal(signal.SIGSTOP)
-        try:
-            yield
-        finally:
-            self.process.send_signal(signal.SIGCONT)
-
-    def http(self, path):
-        without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        with without_proxy.open(f"http://127.0.0.1:{self.http_port}{path}", timeout=PATIENCE) as response:
-            return response.read()
-
-    def is_ready(self):
-        assert self.process.poll() is None, self.log.read_text()
-        with contextlib.suppress(OSError):
-            self.http("/ready")
-            return True
-        return False
+            flags += "--fsync", "off"
+        super().__init__(folder / f"n{offset}", PORT + offset, *flags)
 
     def url(self, database=0):
         return f"redis://127.0.0.1:{self.port}/{database}"
@@ -213,9 +166,9 @@ class Cluster:
     """Three nodes that reach each other through relays on another loopback address."""
 
     def __init__(self, folder, *further_flags):
-        peers = [("127.0.0.2", PORT + offset + 10000) for offset in (1, 2, 3)]
-        self.relays = [PeerRelay(peer) for peer in peers]
-        flags = ["--advertise", "127.0.0.2", "--partitions", "3", "--join", ",".join(f"{a}:{b}" for a, b in peers)]
+        ports = [PORT + offset for offset in (1, 2, 3)]
+        self.relays = [PeerRelay(("127.0.0.2", port + PEER)) for port in ports]
+        flags = ["--advertise", "127.0.0.2", "--partitions", "3", join_flag(ports, "127.0.0.2")]
         self.nodes = [Node(folder, offset, *flags, *further_flags) for offset in (1, 2, 3)]
 
     def close(self):
@@ -275,12 +228,12 @@ class Cluster:
 
 
 class DirectCluster(Cluster):
-    """Three nodes with data folders, and without relays between them."""
+    """Three nodes without relays between them."""
 
     def __init__(self, folder, *further_flags):
-        flags = ["--partitions", "3", "--join", ",".join(f"127.0.0.1:{PORT + it + 10000}" for it in range(3))]
+        flags = ["--partitions", "3", join_flag(range(PORT, PORT + 3))]
         self.relays = []
-        self.nodes = [Node(folder, it, *flags, *further_flags, "--data-dir", folder / f"data{it}") for it in range(3)]
+        self.nodes = [Node(folder, it, *flags, *further_flags) for it in range(3)]
 
 
 def _tcp_ports(pid):

@@ -4,7 +4,8 @@ import contextlib
 import re
 
 from conftest import PATIENT
-from servers import PORT, Node, until
+from nodes import join_flag, wait_until_ready
+from servers import PORT, Node
 
 from scatterhoard.django import ScatterhoardCache
 
@@ -17,12 +18,9 @@ def replica_reads_count(nodes):
 
 def test_a_lock_is_read_at_the_leader_through_every_node(tmp_path):
     with contextlib.ExitStack() as stack:
-        offsets, nodes = (4, 5, 6), []
-        peers = ",".join(f"127.0.0.1:{PORT + it + 10000}" for it in offsets)
-        for offset in offsets:
-            nodes.append(Node(tmp_path, offset, "--join", peers, "--replica-reads", "1"))
-            stack.callback(nodes[-1].kill)
-        until(lambda: all(node.is_ready() for node in nodes))
+        flags = [join_flag(range(PORT + 4, PORT + 7)), "--replica-reads", "1"]
+        nodes = [stack.enter_context(Node(tmp_path, offset, *flags)) for offset in (4, 5, 6)]
+        wait_until_ready(nodes)
 
         for node in nodes:
             cache = ScatterhoardCache(node.url(1), {"OPTIONS": {"near_bytes": 0, **PATIENT}})

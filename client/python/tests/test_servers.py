@@ -121,12 +121,10 @@ def secure(tmp_path_factory):
     folder = tmp_path_factory.mktemp("tls")
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=test -keyout key -out crt"
     subprocess.run([*request.split(), "-addext", "subjectAltName=IP:127.0.0.1"], cwd=folder, check=True)
-    node = Node(folder, 4, "--tls-cert", folder / "crt", "--tls-key", folder / "key", "--unixsocket", folder / "socket")
-    try:
+    flags = ["--tls-cert", folder / "crt", "--tls-key", folder / "key", "--unixsocket", folder / "socket"]
+    with Node(folder, 4, *flags) as node:
         until(node.is_ready)
         yield node.port, folder
-    finally:
-        node.kill()
 
 
 def test_tls_and_unix_sockets_work_and_certificates_are_checked(connect, secure):
@@ -158,15 +156,12 @@ def test_a_client_certificate_and_the_password_of_the_default_user_are_sent(conn
     signed = ["-CA", authority / "crt", "-CAkey", authority / "key", "-addext", "basicConstraints=CA:FALSE"]
     subprocess.run([*request.split(), *signed], cwd=own, check=True)
     flags = ["--tls-cert", authority / "crt", "--tls-key", authority / "key", "--tls-client-ca", authority / "crt"]
-    node = Node(own, 7, *flags, "--requirepass", "secret")
-    try:
+    with Node(own, 7, *flags, "--requirepass", "secret") as node:
         until(node.is_ready)
         url = f"127.0.0.1:{node.port}?ssl_ca_certs={authority}/crt&ssl_certfile={own}/crt&ssl_keyfile={own}/key"
         assert connect(f"rediss://:secret@{url}").get(1) is None
         with pytest.raises(WrongServer, match="password"):
             connect(f"rediss://{url}").get(1)
-    finally:
-        node.kill()
 
 
 @pytest.mark.parametrize("scheme", ["redis://", "rediss://", "unix://", ""])

@@ -119,8 +119,7 @@ def main() -> None:
     replay.append(f"--database={options.database}")
     with contextlib.ExitStack() as stack:
         stack.callback(lambda: print(f"replay: {shlex.join(replay)}", flush=True))
-        node = Node(folder, 0, "--partitions", "1")
-        stack.callback(node.kill)
+        node = stack.enter_context(Node(folder, 0, "--partitions", "1"))
         server, kind_of_site = (MySql, MySqlSite) if options.database == "mysql" else (Postgres, PostgresSite)
         site = kind_of_site(stack.enter_context(contextlib.closing(server(folder / "database.log"))))
         until(node.is_ready)

@@ -14,7 +14,7 @@ import psycopg
 import scatterhoard
 from history import ROW_IDS, TABLES, History, Replayed, Row
 from postgres import Postgres, Replica
-from servers import PATIENCE, PORT, Cluster, Node, until
+from servers import PATIENCE, DirectCluster, until
 from worker import Settings
 
 # The first two share their results.
@@ -27,15 +27,6 @@ SETTINGS = (
     "hot_standby_feedback = on",
     "autovacuum = off",
 )
-
-
-class MemoryCluster(Cluster):
-    """Three nodes without data folders, and without relays between them."""
-
-    def __init__(self, folder: Path) -> None:
-        flags = ["--partitions", "3", "--join", ",".join(f"127.0.0.1:{PORT + it + 10000}" for it in range(3))]
-        self.relays = []
-        self.nodes = [Node(folder, it, *flags) for it in range(3)]
 
 
 class WorkerProcess:
@@ -79,7 +70,7 @@ class Deployment:
 
     def __init__(self, stack: contextlib.ExitStack, folder: Path, rng: random.Random, without: int | None) -> None:
         self.history = History(path := folder / "history.jsonl")
-        self.cluster = stack.enter_context(contextlib.closing(MemoryCluster(folder)))
+        self.cluster = stack.enter_context(contextlib.closing(DirectCluster(folder)))
         self.primary = stack.enter_context(contextlib.closing(Postgres(folder / "primary.log")))
         self._create_tables()
         self.owner, self.other_owner = (stack.enter_context(self._connect()) for _ in range(2))
