@@ -205,10 +205,15 @@ fn pages_that_the_code_names_exist() {
     assert_no_problems(&problems);
 }
 
-/// Returns the flags in `hoard node --help`. `scripts/reference --check` compares their page with the binary.
+/// The page with `hoard node --help`. `scripts/reference --check` compares it with the binary.
+fn node_help() -> String {
+    fs::read_to_string(root().join("docs/reference/node-flags.md")).unwrap()
+}
+
+/// Returns the flags in `hoard node --help`.
 fn flags_in_help() -> BTreeSet<String> {
-    let page = fs::read_to_string(root().join("docs/reference/node-flags.md")).unwrap();
-    let flags = page.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
+    let help = node_help();
+    let flags = help.lines().filter_map(|line| line.strip_prefix("### `")?.strip_suffix('`'));
     flags.filter(|flag| flag.starts_with("--")).map(str::to_owned).collect()
 }
 
