@@ -203,17 +203,19 @@ impl BucketReader {
                 break (others, sent_at);
             }
             // A bucket accepts every use. So an error without a kind is temporary: usually the leader has not yet learned of the
-            // cluster version that has forms.
-            if self.last_error.lock().take_if(|it| it.kind == ErrorKind::Other).is_none() {
+            // cluster version that has forms. If it lasts, the client gets it.
+            if self.last_error.lock().as_ref().is_none_or(|it| it.kind != ErrorKind::Other) {
                 return Err(Unordered::Unavailable);
             }
             // A command that arrives before the first map gets here in any version.
             let map = self.core.shared.cluster_map.newest();
-            if map.is_some_and(|it| !it.versions.allows(Feature::KeyForms)) {
-                return Ok(Vec::new());
-            }
-            if Instant::now() >= deadline {
+            let lacks_forms = map.is_some_and(|it| !it.versions.allows(Feature::KeyForms));
+            if !lacks_forms && Instant::now() >= deadline {
                 return Err(Unordered::Unavailable);
+            }
+            *self.last_error.lock() = None;
+            if lacks_forms {
+                return Ok(Vec::new());
             }
             sleep(PAUSE_MIN).await;
         };
