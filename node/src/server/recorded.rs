@@ -26,17 +26,9 @@ fn kinds_of_requests_keep_their_numbers() {
 
 /// Other recordings have the bodies of the kinds that are only listed.
 #[test]
-fn every_kind_of_request_is_in_recorded_traffic() {
+fn every_kind_of_request_is_recorded() {
     let mut recorded = kinds_in("traffic.txt");
-    let lists = [
-        "5078941/request-kinds.txt",
-        "0.1.2/request-kinds.txt",
-        "0.1.3/request-kinds.txt",
-        "0.1.4/request-kinds.txt",
-        "0.1.5/request-kinds.txt",
-        "0.1.6/request-kinds.txt",
-    ];
-    for mut listed in lists.map(Transcript::open) {
+    for mut listed in of_all_releases("request-kinds.txt") {
         recorded.extend(listed.blocks().flat_map(|block| block.bytes("number")));
     }
     let others = (0..=u8::MAX).filter(|number| !recorded.contains(number));

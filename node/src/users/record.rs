@@ -307,6 +307,16 @@ mod tests {
     }
 
     #[test]
+    fn the_record_of_0_1_6_has_the_kind_of_its_settings_and_the_member_key() {
+        let path = scatterhoard_recorded::path("0.1.6/records/flags.json");
+        let text = std::fs::read_to_string(path).unwrap();
+        let record: Record = serde_json::from_str(&text).unwrap();
+        assert!(record.settings.is_of_flags && record.settings.lacks_folder);
+        assert!(record.member_key.is_some());
+        assert_eq!(serde_json::to_string(&record).unwrap(), text);
+    }
+
+    #[test]
     fn only_edited_lines_change_the_users_of_the_cluster() {
         // The earlier file, the edited one, the users of the cluster, and the result.
         for (earlier, edited, cluster, expected) in [

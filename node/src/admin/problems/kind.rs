@@ -125,7 +125,8 @@ mod tests {
 
     #[test]
     fn the_words_of_releases_remain() {
-        let paths = ["0.1.4/problem-kinds.txt", "0.1.5/problem-kinds.txt"];
+        let paths =
+            ["0.1.4/problem-kinds.txt", "0.1.5/problem-kinds.txt", "0.1.6/problem-kinds.txt"];
         let texts = paths.map(|it| std::fs::read_to_string(scatterhoard_recorded::path(it)));
         for word in texts.iter().flat_map(|it| it.as_ref().unwrap().lines()) {
             assert_eq!(json!(Kind::deserialize(json!(word)).unwrap()), json!(word));

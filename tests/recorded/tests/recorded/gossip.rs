@@ -72,9 +72,14 @@ async fn start(net: &MemoryNet, node: u8, config: GossipConfig) -> Gossip {
 
 /// Starts a node without a secret, whose datagrams are not encrypted. Returns it with the socket of its only seed.
 async fn start_plain(node: u8) -> (Gossip, Box<dyn Datagrams>) {
+    start_plain_with(node, meta(node)).await
+}
+
+async fn start_plain_with(node: u8, meta: NodeMeta) -> (Gossip, Box<dyn Datagrams>) {
     let (net, seed) = (MemoryNet::default(), addr(3 - node));
     let socket = net.bind_udp(seed).await.expect("the address is free");
-    (start(&net, node, GossipConfig { secret: None, ..config(node, vec![seed]) }).await, socket)
+    let config = GossipConfig { secret: None, ..config(node, vec![seed]) };
+    (Gossip::start(Arc::new(net), config, meta).await.expect("the address is free"), socket)
 }
 
 async fn receive(socket: &dyn Datagrams) -> Vec<u8> {
@@ -120,11 +125,7 @@ async fn a_node_of_an_earlier_release_gets_the_texts_that_it_needs() {
         socket.send_to(&block.bytes("syn"), addr(node)).await.unwrap();
         let datagram = receive(&*socket).await;
         block.check_bytes("answer", &datagram);
-        let delta = match datagram.windows(4).position(|it| it == ZSTD_MAGIC) {
-            Some(at) => zstd::decode_all(&datagram[at..datagram.len() - 1]).unwrap(),
-            None => datagram,
-        };
-        let counted = |text: &str| [&(text.len() as u16).to_le_bytes(), text.as_bytes()].concat();
+        let delta = delta_of(datagram);
         for key in ["labels", "ends", "epoch", "leads", "memory", "state", "health"] {
             let text = texts.block(&input).get(key).unwrap().replace("\\n", "\n");
             let entry = [counted(key), counted(&text)].concat();
@@ -132,6 +133,35 @@ async fn a_node_of_an_earlier_release_gets_the_texts_that_it_needs() {
             assert!(is_sent, "{key} of node {node}: {}", delta.escape_ascii());
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_probation_and_the_room_on_a_disk_are_sent_as_by_0_1_6() {
+    let (_other, socket) = start_plain(2).await;
+    let syn = receive(&*socket).await;
+    let meta = NodeMeta { is_on_probation: true, disk_room_bytes: Some(3 << 30), ..meta(1) };
+    let (_gossip, socket) = start_plain_with(1, meta).await;
+    let _own_syn = receive(&*socket).await;
+    socket.send_to(&syn, addr(1)).await.unwrap();
+    let delta = delta_of(receive(&*socket).await);
+    for block in Transcript::open("0.1.6/gossip-out.txt").blocks() {
+        let key = counted(block.input());
+        let at = delta.windows(key.len()).position(|it| it == key).expect("the key is sent");
+        let (length, rest) = delta[at + key.len()..].split_first_chunk().unwrap();
+        block.check("text", str::from_utf8(&rest[..u16::from_le_bytes(*length).into()]).unwrap());
+    }
+}
+
+/// The part of a plain datagram that has the texts.
+fn delta_of(datagram: Vec<u8>) -> Vec<u8> {
+    match datagram.windows(4).position(|it| it == ZSTD_MAGIC) {
+        Some(at) => zstd::decode_all(&datagram[at..datagram.len() - 1]).expect("one frame"),
+        None => datagram,
+    }
+}
+
+fn counted(text: &str) -> Vec<u8> {
+    [&(text.len() as u16).to_le_bytes(), text.as_bytes()].concat()
 }
 
 #[tokio::test(start_paused = true)]
@@ -158,6 +188,12 @@ async fn the_links_and_the_compression_of_0_1_3_are_seen() {
 #[tokio::test(start_paused = true)]
 async fn the_eviction_policy_of_0_1_4_is_seen() {
     assert_eq!(replay_encrypted("0.1.4/gossip.txt").await.memory.policy, Some(7));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_probation_and_the_room_on_the_disk_of_0_1_6_are_seen() {
+    let meta = replay_encrypted("0.1.6/gossip.txt").await;
+    assert!(meta.is_on_probation && meta.disk_room_bytes > Some(1 << 20), "{meta:?}");
 }
 
 /// Returns the metadata of the sender.

@@ -1,4 +1,4 @@
-//! The offers in a handshake: TLS, a password, and a cluster name. The test calls a whole node with a hello of 0.1.5, and
+//! The offers in a handshake: TLS, a password, and a cluster name. The test calls a whole node with a hello of 0.1.6, and
 //! continues with its own code for what that release does. Like the recording, this code must not follow a change of the build.
 
 use std::net::SocketAddr;
@@ -8,7 +8,8 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use scatterhoard_cluster::{BoxStream, Network as _};
-use scatterhoard_node::{Environment, Node, NodeConfig, NodeOptions, Secret};
+use scatterhoard_node::settings::Config;
+use scatterhoard_node::{Environment, Node, Secret};
 use scatterhoard_recorded::{Block, Transcript};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsConnector;
@@ -19,31 +20,34 @@ const ACCEPTED: &[u8] = &[0];
 const OFFER_TLS: u8 = 1;
 
 /// Starts a node, and connects to a peer port that the network does not record.
-async fn connect(options: NodeOptions) -> (Node, BoxStream) {
+async fn connect(config: Config) -> (Node, BoxStream) {
     let peer = SocketAddr::from(([127, 0, 0, 1], 1));
     let net = MemoryNet::default();
     let environment = Environment { net: Arc::new(net.clone()), seed: 1, ..Environment::system() };
-    let node = Node::start(options.peer(peer), environment).await.expect("it starts");
+    let node = Node::start(Config { peer, ..config }, environment).await.expect("it starts");
     (node, net.connect(peer).await.expect("it listens"))
 }
 
 async fn call(block: &mut Block, mut stream: BoxStream) -> std::io::Result<()> {
-    let secret = block.get("secret").expect("it is recorded");
-    let key = blake3::derive_key("scatterhoard peer handshake v1", secret.as_bytes());
-    let proof =
-        |role, covered: &[u8]| *blake3::keyed_hash(&key, &[&[role], covered].concat()).as_bytes();
+    let secrets = block.get("secrets").expect("they are recorded").to_owned();
+    let proofs = |role, covered: &[u8]| {
+        Vec::from_iter(secrets.split(' ').flat_map(|secret| {
+            let key = blake3::derive_key("scatterhoard peer handshake v1", secret.as_bytes());
+            *blake3::keyed_hash(&key, &[&[role], covered].concat()).as_bytes()
+        }))
+    };
     let hello = block.bytes("hello");
     stream.write_all(&packet(&hello)).await?;
     let response = read_packet(&mut stream).await?;
     let response = response.strip_prefix(ACCEPTED).expect("the hello is accepted");
-    let (welcome, its_proof) = response.split_last_chunk().expect("it has a proof");
-    // After the nonce and two texts. The release knows two bits.
-    let offers = welcome[(0..2).fold(65, |at, _| at + 1 + usize::from(welcome[at]))] & 3;
+    let (welcome, its_proof) = response.split_last_chunk::<32>().expect("it has a proof");
+    // After the nonce and two texts. The release knows three bits.
+    let offers = welcome[(0..2).fold(65, |at, _| at + 1 + usize::from(welcome[at]))] & 7;
     block.check_bytes("offers", &[offers]);
 
     let covered = [&(hello.len() as u64).to_be_bytes()[..], &hello, welcome].concat();
-    assert_eq!(*its_proof, if offers == OFFER_TLS { proof(2, &covered) } else { [0; 32] });
-    stream.write_all(&packet(&proof(1, &covered))).await?;
+    assert_eq!(its_proof[..], if offers == OFFER_TLS { proofs(2, &covered) } else { vec![0; 32] });
+    stream.write_all(&packet(&proofs(1, &covered))).await?;
     assert_eq!(read_packet(&mut stream).await?, ACCEPTED, "{}", block.place());
     if offers == OFFER_TLS {
         let name = ServerName::try_from("127.0.0.1").expect("an address");
@@ -52,10 +56,10 @@ async fn call(block: &mut Block, mut stream: BoxStream) -> std::io::Result<()> {
         let label = b"EXPORTER-scatterhoard-peer-v1";
         let exported = tls.get_ref().1.export_keying_material([0; 32], label, Some(&nonces));
         let exported = exported.expect("the session is open");
-        tls.write_all(&proof(3, &exported)).await?;
+        tls.write_all(&proofs(3, &exported)).await?;
         let mut its_proof = [0; 32];
         tls.read_exact(&mut its_proof).await?;
-        assert_eq!(its_proof, proof(4, &exported));
+        assert_eq!(its_proof[..], proofs(4, &exported));
         stream = Box::new(tls);
     }
     stream.write_all(&block.bytes("request")).await?;
@@ -63,39 +67,45 @@ async fn call(block: &mut Block, mut stream: BoxStream) -> std::io::Result<()> {
     Ok(())
 }
 
-fn with_secret() -> NodeOptions {
-    NodeOptions::new().secret(Secret::parse(b"recorded").ok())
+fn with_secret() -> Config {
+    Config { secret: Secret::parse(b"recorded").ok(), ..Config::default() }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_accepts_the_offers_of_0_1_5() {
-    let mut transcript = Transcript::open("0.1.5/handshake.txt");
-    let redis = || NodeConfig { replaces_redis: true, ..NodeConfig::default() };
-    let users = |lines: &str| {
-        NodeConfig { users: lines.lines().map(str::to_owned).collect(), ..redis() }.into()
+async fn a_node_accepts_the_offers_of_0_1_6() {
+    let mut transcript = Transcript::open("0.1.6/handshake.txt");
+    let password = || Config { requirepass: Some("recorded".to_owned()), ..Config::default() };
+    let users = |lines: &str| Config {
+        users: lines.lines().map(str::to_owned).collect(),
+        replaces_redis: true,
+        ..Config::default()
     };
-    for (input, options) in [
+    for (input, config) in [
         ("TLS", with_secret()),
-        ("a cluster name", with_secret().cluster_name(Some("shop".to_owned()))),
-        ("requirepass", NodeConfig { requirepass: Some("recorded".to_owned()), ..redis() }.into()),
+        ("a cluster name", Config { cluster_name: Some("shop".to_owned()), ..with_secret() }),
+        ("requirepass", password()),
+        ("one of several passwords", password()),
         ("an unrestricted user", users("user default on >a +get\nuser u on >b ~* &* +@all")),
         ("only restricted users", users("user default on >a +get\nuser u on >b +set")),
     ] {
-        let (node, stream) = connect(options).await;
+        let (node, stream) = connect(config).await;
         call(transcript.block(input), stream).await.expect(input);
         node.shutdown().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_hellos_of_0_1_1_are_read_and_refused_with_the_way_to_upgrade() {
-    for block in Transcript::open("0.1.1/handshake.txt").blocks() {
-        let (node, mut stream) = connect(with_secret()).await;
-        stream.write_all(&packet(&block.bytes("hello"))).await.unwrap();
-        let response = String::from_utf8(read_packet(&mut stream).await.unwrap()).unwrap();
-        let is_refused = response.starts_with("\x01release 0.1.1 ");
-        assert!(is_refused && response.contains("`hoard upgrade`"), "{response}");
-        node.shutdown().await;
+async fn the_hellos_of_earlier_releases_are_read_and_refused_with_the_way_to_upgrade() {
+    for (release, path) in [("0.1.1", "0.1.1/handshake.txt"), ("0.1.5", "0.1.5/handshake.txt")] {
+        for block in Transcript::open(path).blocks() {
+            let (node, mut stream) = connect(with_secret()).await;
+            stream.write_all(&packet(&block.bytes("hello"))).await.unwrap();
+            let response = read_packet(&mut stream).await.unwrap();
+            let response = String::from_utf8_lossy(&response);
+            let is_refused = response.starts_with(&format!("\x01release {release} "));
+            assert!(is_refused && response.contains("`hoard upgrade`"), "{response}");
+            node.shutdown().await;
+        }
     }
 }
 

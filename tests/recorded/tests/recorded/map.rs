@@ -1,4 +1,4 @@
-//! The cluster map of versions 2 to 4, and its changes. The test builds them from values, so it also detects swapped fields.
+//! The cluster map from version 2 on, and its changes. The test builds them from values, so it also detects swapped fields.
 
 use std::net::SocketAddr;
 
@@ -287,4 +287,21 @@ fn the_sources_have_the_bytes_of_0_1_5() {
     let attempt = it.apply("split", reshape(&[0], &[0, 300, 16_384]));
     it.apply("the parent becomes a source", FinishReshape { attempt, seal_index: 1000 });
     it.apply("forget the sources", ForgetSources);
+}
+
+#[test]
+fn a_single_member_without_a_folder_saves_as_in_0_1_6() {
+    const VERSION: &str = "0.1.6+v1-7";
+    let epoch = Epoch { generation: Generation::new(1), index: 0 };
+    let first = member(1, VERSION);
+    let map = ClusterMap::create(ClusterId::new(7), ClusterSettings::default(), first, 1, epoch);
+    let map = map.unwrap().with_persistence(Snapshot).unwrap();
+    let mut it = Controller { transcript: Transcript::open("0.1.6/map.txt"), map };
+    it.check_map("the first map");
+    it.apply("a stronger mode", SetPersistence { mode: Always });
+    it.apply("a second member while it saves", add(2, VERSION, None));
+    it.apply("a second member with a folder", add(2, "0.1.6+v1-7.disk", None));
+    it.apply("its next process", add(3, VERSION, Some(1)));
+    it.apply("the saving ends", SetPersistence { mode: Off });
+    it.apply("a second member", add(2, VERSION, None));
 }

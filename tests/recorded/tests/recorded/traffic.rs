@@ -1,4 +1,4 @@
-//! Whole nodes of this build send the requests that nodes of releases sent in the same situations, and give the same
+//! Whole nodes of this build send the requests that nodes of the last release sent in the same situations, and give the same
 //! responses. This covers the senders, and the messages that have no codec of their own.
 
 mod scenarios;
@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scatterhoard_cluster::{BoxStream, Network as _};
-use scatterhoard_node::{AnyKeyReads, ClusterVersion, Environment, Node, NodeConfig, WallClock};
+use scatterhoard_node::settings::Config;
+use scatterhoard_node::{AnyKeyReads, ClusterVersion, Environment, Node, WallClock};
 use scatterhoard_recorded::{Block, Transcript, to_hex};
 use scatterhoard_store::UnixMillis;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -20,8 +21,18 @@ use crate::net::{Exchange, Fault, MemoryNet, PEER_PORT};
 const MS: Duration = Duration::from_millis(1);
 /// Enough for a join, and for the moves of replicas and leaders after it.
 const SETTLING_TIME: Duration = Duration::from_secs(20);
-/// The cluster version of release 0.1.5.
-const VERSION_6: ClusterVersion = ClusterVersion::new(6);
+/// The cluster version of release 0.1.6.
+const VERSION_7: ClusterVersion = ClusterVersion::new(7);
+/// The kinds of requests that each cluster version up to that one adds.
+const KINDS: [&str; 7] = [
+    "5078941/request-kinds.txt",
+    "0.1.1/request-kinds.txt",
+    "0.1.2/request-kinds.txt",
+    "0.1.3/request-kinds.txt",
+    "0.1.4/request-kinds.txt",
+    "0.1.5/request-kinds.txt",
+    "0.1.6/request-kinds.txt",
+];
 const FORWARD: u8 = 0x26;
 const LISTEN: u16 = 6379;
 const ANY_KEY: u16 = 7379;
@@ -39,15 +50,16 @@ fn addr(node: u8, port: u16) -> SocketAddr {
     SocketAddr::from(([127, 0, 0, node], port))
 }
 
-fn config(number: u8) -> NodeConfig {
-    NodeConfig {
+fn config(number: u8) -> Config {
+    Config {
         name: Some(format!("n{number}")),
         listen: addr(number, LISTEN),
         any_key: addr(number, ANY_KEY),
         http: addr(number, HTTP),
         peer: addr(number, PEER_PORT),
         partitions: 1,
-        ..NodeConfig::default()
+        cluster_version_max: VERSION_7,
+        ..Config::default()
     }
 }
 
@@ -59,17 +71,16 @@ struct Cluster {
 
 impl Cluster {
     async fn add(&mut self, number: u8) {
-        let config = NodeConfig {
+        let config = Config {
             join: self.nodes.iter().map(|(other, _)| addr(*other, PEER_PORT).to_string()).collect(),
             any_key_reads: AnyKeyReads::Near,
-            cluster_version_max: VERSION_6,
             ..config(number)
         };
         self.nodes.push((number, self.start(config, number.into()).await));
         sleep(SETTLING_TIME).await;
     }
 
-    async fn start(&self, config: NodeConfig, seed: u64) -> Node {
+    async fn start(&self, config: Config, seed: u64) -> Node {
         let net = Arc::new(self.net.of_peer(config.peer));
         let wall = Arc::clone(&self.wall);
         let environment = Environment { net, wall, seed, state_dir: None };
@@ -166,7 +177,7 @@ impl Client {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_exchange_the_messages_of_0_1_5_and_no_other_kinds() {
+async fn nodes_exchange_the_messages_of_0_1_6_and_no_other_kinds() {
     let wall = Arc::new(SimulatedClock(Instant::now()));
     let mut cluster = Cluster { net: MemoryNet::default(), wall, nodes: Vec::new() };
     for number in 1..=3 {
@@ -183,17 +194,28 @@ async fn nodes_exchange_the_messages_of_0_1_5_and_no_other_kinds() {
     cluster.find_leader().await;
 
     let mut exchanges = cluster.net.exchanges();
-    exchanges.extend(scenarios::run(VERSION_6).await);
-    scenarios::assert_known_kinds(VERSION_6, &exchanges);
-    let mut transcript = Transcript::open("0.1.5/traffic.txt");
+    exchanges.extend(scenarios::run_all().await);
+    assert_known_kinds(&exchanges);
+    let mut transcript = Transcript::open("0.1.6/traffic.txt");
     let mut blocks = transcript.blocks();
     let timers = blocks.next().unwrap().bytes("timers");
     let has_timers = |hello: &Vec<u8>| hello.windows(timers.len()).any(|it| it == timers);
-    assert!(cluster.net.hellos().iter().any(has_timers), "0.1.5 refuses another text of timers");
-    blocks.for_each(|block| assert_occurs(block, &exchanges));
+    assert!(cluster.net.hellos().iter().any(has_timers), "0.1.6 refuses another text of timers");
+    let missing = Vec::from_iter(blocks.filter_map(|block| absence(block, &exchanges)));
+    assert!(missing.is_empty(), "{}", missing.join("\n"));
 }
 
-fn assert_occurs(block: &Block, exchanges: &[Exchange]) {
+fn assert_known_kinds(exchanges: &[Exchange]) {
+    let mut kinds = KINDS.map(Transcript::open);
+    let kinds = kinds.iter_mut().flat_map(Transcript::blocks).flat_map(|it| it.bytes("number"));
+    let of_raft = 0x10..=0x1c;
+    let known = BTreeSet::from_iter(kinds.chain(of_raft));
+    let unknown = exchanges.iter().find(|it| !known.contains(&it.kind));
+    assert_eq!(unknown, None, "version {VERSION_7} lacks this kind");
+}
+
+/// A report if no exchange is the recorded one.
+fn absence(block: &Block, exchanges: &[Exchange]) -> Option<String> {
     let (kind, request) = (block.bytes("kind")[0], block.pattern("request"));
     let response = block.get("response").map(|_| block.pattern("response"));
     let of_kind: BTreeSet<_> = exchanges.iter().filter(|it| it.kind == kind).collect();
@@ -205,6 +227,8 @@ fn assert_occurs(block: &Block, exchanges: &[Exchange]) {
             }
     });
     let text = |it: &&Exchange| (to_hex(&it.request), it.response.as_deref().map(to_hex));
-    let examples: Vec<_> = of_kind.iter().take(20).map(text).collect();
-    assert!(occurs, "{} did not occur; this kind had {examples:#?}", block.place());
+    (!occurs).then(|| {
+        let examples: Vec<_> = of_kind.iter().take(20).map(text).collect();
+        format!("{} did not occur; this kind had {examples:#?}", block.place())
+    })
 }

@@ -8,7 +8,7 @@ use scatterhoard_client::cache::Key;
 use scatterhoard_client::codec::{
     Bincode, Codec, CodecError, CodecId, Compression, Json, MessagePack, Raw, ValueFormat,
 };
-use scatterhoard_pending::{Row, Value};
+use scatterhoard_pending::{FormRequest, Row, Value};
 use scatterhoard_recorded::{Transcript, to_hex};
 use serde::{Deserialize, Serialize};
 
@@ -126,4 +126,26 @@ fn rows_are_in_the_recorded_buckets() {
     let ids = [1, 2, 3, 4, 5, 6, 7, 8];
     transcript.block("by key").check("buckets", &buckets(ids.map(row)));
     transcript.block("by group").check("buckets", &buckets(ids.map(|id| row(0).with_group(id))));
+}
+
+/// Queues store the forms, and nodes of two releases must look for them in the same bucket.
+#[test]
+fn keys_have_the_recorded_forms() {
+    for block in Transcript::open("0.1.6/key-forms.txt").blocks() {
+        let columns: BTreeMap<String, serde_json::Value> =
+            serde_json::from_str(block.input()).unwrap();
+        let key = columns.iter().map(|(name, value)| {
+            (
+                name.as_str(),
+                value.as_i64().map_or_else(|| value.as_str().unwrap().into(), Value::Int),
+            )
+        });
+        let form = Row::new("app.posts", key).unwrap().key_form();
+        let mut request = Vec::new();
+        if let Some(form) = form {
+            FormRequest::Use(form).encode(&mut request);
+        }
+        block.check_bytes("request", &request);
+        block.check("bucket", &format!("{:?}", form.map(|it| it.bucket().number())));
+    }
 }

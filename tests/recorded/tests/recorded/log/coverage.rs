@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scatterhoard_pending::{ColumnOperation, Operation, Request, RequestV2, Value};
+use scatterhoard_pending::{ColumnOperation, FormRequest, Operation, Request, RequestV2, Value};
 use scatterhoard_recorded::{Transcript, assert_all_occur};
 use scatterhoard_store::{CorruptEntry, LogEntry, LoggedStep, Step, Write};
 
@@ -93,4 +93,17 @@ fn every_request_to_a_bucket_is_recorded() {
     assert_all_occur!(values;
         Value::Null, Value::Bool(_), Value::Int(_), Value::Float(_), Value::Text(_),
         Value::Bytes(_), Value::Timestamp(_), Value::Json(_));
+}
+
+#[test]
+fn every_request_for_the_forms_of_keys_is_recorded() {
+    let entries = entries();
+    let steps = entries.iter().flat_map(|entry| LogEntry::parse(entry).unwrap().steps());
+    let requests = Vec::from_iter(steps.filter_map(|step| match step.unwrap() {
+        LoggedStep::Write(Step { write: Write::UpdatePendingV5 { request, .. }, .. }) => {
+            FormRequest::decode(request)
+        }
+        _ => None,
+    }));
+    assert_all_occur!(requests; FormRequest::Use(_), FormRequest::Forget { .. });
 }
