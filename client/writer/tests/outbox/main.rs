@@ -4,6 +4,9 @@ mod administration;
 mod events;
 mod failures;
 mod files;
+mod long {
+    mod releases;
+}
 mod mysql;
 mod postgres;
 mod recorded;

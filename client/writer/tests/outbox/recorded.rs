@@ -1,14 +1,13 @@
 //! Outboxes that earlier releases have installed, with pending entries. The script `record` beside them has their history.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::{env, fs, thread};
+use std::path::Path;
+use std::{fs, thread};
 
 use scatterhoard_launch::mysql::MySql;
 use scatterhoard_launch::wait_until;
 
 use crate::mysql;
-use crate::site::{BY_ID, OUTBOX, Site, TIMEOUT, wait_for_page};
+use crate::site::{OUTBOX, Site, TIMEOUT, wait_for_page};
 
 const ODD: &str = r"é's %?;\$ :xa0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
 const PAIR: &str = "pair:a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11";
@@ -59,8 +58,8 @@ fn restore(release: &str, site: &Site) {
     site.cache(FRESH);
 }
 
-/// The databases of the recording of 0.1.5. MySQL cannot load its dump of MariaDB.
-fn sites_of_0_1_5() -> impl Iterator<Item = Site> {
+/// The databases of the recordings from 0.1.5 on. MySQL cannot load a dump of MariaDB.
+fn all_sites() -> impl Iterator<Item = Site> {
     Site::both().chain(MySql::is_mariadb().then_some(()).into_iter().map(|()| Site::mysql()))
 }
 
@@ -71,7 +70,12 @@ fn an_outbox_of_0_1_4_works_without_a_new_installation() {
 
 #[test]
 fn an_outbox_of_0_1_5_works_without_a_new_installation() {
-    sites_of_0_1_5().for_each(|site| work_without_installation("0.1.5", &site));
+    all_sites().for_each(|site| work_without_installation("0.1.5", &site));
+}
+
+#[test]
+fn an_outbox_of_0_1_6_works_without_a_new_installation() {
+    all_sites().for_each(|site| work_without_installation("0.1.6", &site));
 }
 
 fn work_without_installation(release: &str, site: &Site) {
@@ -115,14 +119,46 @@ fn a_printed_upgrade_of_an_outbox_of_0_1_4_keeps_its_entries() {
 
 #[test]
 fn an_installation_over_an_outbox_of_0_1_5_keeps_its_entries() {
-    for site in sites_of_0_1_5() {
-        restore("0.1.5", &site);
-        install_without_reset(&site);
-        let _relay = site.relay();
-        check_pending_entries("0.1.5", &site);
-        assert_eq!(site.cached(FRESH), FRESH, "{}", site.url);
-        check_writes(&site);
+    all_sites().for_each(|site| work_after_installation("0.1.5", &site));
+}
+
+#[test]
+fn an_installation_over_an_outbox_of_0_1_6_keeps_its_entries_and_its_schema() {
+    for site in all_sites() {
+        work_after_installation("0.1.6", &site);
+        if site.postgres.is_some() {
+            let outboxes = format!("pg_tables WHERE tablename = '{OUTBOX}'");
+            assert_eq!(site.count(&outboxes), 1);
+            assert_eq!(
+                site.count(&format!("{outboxes} AND schemaname = 'scatterhoard_outbox'")),
+                1
+            );
+        }
     }
+}
+
+fn work_after_installation(release: &str, site: &Site) {
+    restore(release, site);
+    install_without_reset(site);
+    let _relay = site.relay();
+    check_pending_entries(release, site);
+    assert_eq!(site.cached(FRESH), FRESH, "{}", site.url);
+    check_writes(site);
+}
+
+#[test]
+fn the_stamps_of_0_1_6_reset_only_the_table_whose_columns_changed_while_no_relay_ran() {
+    let site = Site::sqlite();
+    restore("0.1.6", &site);
+    for line in read("0.1.6", "sqlite.stamps").lines() {
+        let (key, text) = line.split_once(' ').expect("a key and its text");
+        site.call::<()>(&["SET", key, text]);
+    }
+    site.sql("ALTER TABLE users ADD later integer");
+    let relay = site.relay();
+    site.wait_until_removed("user:2");
+    wait_for_page(&relay, "/metrics", 200, "resets_total{outbox=\"cache\",cause=\"columns\"} 1\n");
+    assert_eq!(site.cached(&["post:4", "odd", "pair:2"]), ["post:4", "odd", "pair:2"]);
 }
 
 fn install_without_reset(site: &Site) {
@@ -163,40 +199,6 @@ fn upgrade_under_load(site: &Site) {
     let count = site.count(OUTBOX);
     assert!(!site.succeeds("install --upgrade").contains("resets"));
     assert_eq!(site.count(OUTBOX), count);
-}
-
-/// `hoard-writer` of the last release, which is built first if it is missing.
-fn released_writer() -> PathBuf {
-    let build = || {
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/release-binary");
-        let output =
-            Command::new(script).args(["34d5ca31", "hoard-writer"]).output().expect("it runs");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8_lossy(&output.stdout).trim_end().into()
-    };
-    env::var_os("HOARD_RELEASED_WRITER_BIN").map_or_else(build, PathBuf::from)
-}
-
-#[test]
-fn the_released_writer_relays_and_removes_a_current_outbox() {
-    let released = released_writer();
-    for mut site in [Site::sqlite, Site::postgres, Site::mysql].into_iter().map(|start| start()) {
-        site.sql("CREATE TABLE posts (id integer, likes integer); INSERT INTO posts VALUES (1, 0)");
-        if site.postgres.is_some() {
-            // It does not know the schema of new outboxes, which this role cannot create.
-            site.sql("CREATE ROLE owner LOGIN; GRANT CREATE ON SCHEMA public TO owner; ALTER TABLE posts OWNER TO owner");
-            site.log_in("owner");
-        }
-        site.install(BY_ID);
-        site.program.clone_from(&released);
-        let relay = site.relay();
-        site.check("UPDATE posts SET likes = 1", &["post:1"], &["jobs"]);
-        site.succeeds("status");
-        wait_for_page(&relay, "/ready", 200, "ok");
-        wait_for_page(&relay, "/metrics", 200, "discarded_total{outbox=\"cache\"} 0\n");
-        site.succeeds("uninstall");
-        assert_uninstalled(&site);
-    }
 }
 
 /// Fires each form of trigger.
@@ -248,7 +250,7 @@ fn drain_printed(release: &str, site: &Site) {
     assert_eq!(site.cached(&keys), ["item:3"]);
 }
 
-fn assert_uninstalled(site: &Site) {
+pub(crate) fn assert_uninstalled(site: &Site) {
     let objects = match (&site.postgres, &site.mysql) {
         (Some(_), _) => "(SELECT proname FROM pg_proc UNION SELECT relname FROM pg_class) o (name)",
         (_, Some(_)) => {
