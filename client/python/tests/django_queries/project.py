@@ -1,5 +1,5 @@
-"""A Django project with cached queries. Django has one project for each process, so `matrix.sh` runs this folder by
-itself. `HOARD_TEST_DRIVER=psycopg2` selects that driver."""
+"""A Django project with cached queries. Django has one project for each process, so `tests/python/run` runs this
+folder by itself. `HOARD_TEST_DRIVER=psycopg2` selects that driver."""
 
 import contextlib
 import os
