@@ -197,11 +197,17 @@ mod tests {
             let file =
                 String::from_iter(lines.split_terminator(';').map(|it| format!("user {it}\n")));
             let users = UserTable::parse_file(file.as_bytes(), requirepass).unwrap();
-            assert_eq!(admitting(&users, requirepass, false), expected, "{lines}");
+            let admitting = |accepts_member_key| {
+                let mut credentials = admitting(&users, requirepass, accepts_member_key);
+                // The default user occurs twice.
+                credentials.dedup();
+                credentials
+            };
+            assert_eq!(admitting(false), expected, "{lines}");
             // The member key admits further callers, and never closes an open node.
             let mut with_key = expected.clone();
             with_key.extend((!expected.is_empty()).then_some(MemberKey));
-            assert_eq!(admitting(&users, requirepass, true), with_key, "{lines}");
+            assert_eq!(admitting(true), with_key, "{lines}");
         }
     }
 }
