@@ -317,37 +317,43 @@ fn pending_writes_are_listed_and_not_copied() {
     assert_eq!(Server::open(any_key(&cluster), 0).run("HOARD.QUEUES"), Value::Array(Vec::new()));
 }
 
-#[test]
-fn the_strings_from_e9a73d1_are_copied_and_its_bloom_filters_are_listed() {
-    let (cluster, block) = (Cluster::new(1), PortBlock::reserve());
-    let (old, to) = (block.ports(0), any_key(&cluster));
-    let mut command = Command::new(release_path("e9a73d1", "hoard"));
-    command.current_dir(cluster.dir()).args(["node", "--log", "error"]).args(old.flags());
-    let _old_node = cluster.start_program("old", &mut command);
-    let ready = ["ready", "--wait", "90s", "--http", &old.http().to_string()];
-    let _ready = tool::run(command.get_program(), ready).expect_success();
-    let (mut source, mut target) = (Server::open(old.any_key(), 0), Server::open(to, 0));
-    source.run_each(5000, |i| format!("SET key{i} {i}"));
-    source.run("SET expiring value PXAT 4000000000000");
-    source.run("HOARD.SET soft value PX 9000000 SOFT 5000000");
-    source.run("HOARD.SET stale value SOFT 1");
-    source.run("BF.ADD filter item");
+mod long {
+    mod releases {
+        use super::super::*;
 
-    let listed = "left out: key \"filter\" of database 0: a Bloom filter cannot be copied";
-    let output = import(old.listen(), to, &[]);
-    assert_fails(&output, 1, "1 item was left out as unsupported");
-    assert!(
-        output.stdout.contains(listed) && output.stdout.contains("copied 5003 keys"),
-        "{output:?}"
-    );
+        #[test]
+        fn the_strings_from_e9a73d1_are_copied_and_its_bloom_filters_are_listed() {
+            let (cluster, block) = (Cluster::new(1), PortBlock::reserve());
+            let (old, to) = (block.ports(0), any_key(&cluster));
+            let mut command = Command::new(release_path("e9a73d1", "hoard"));
+            command.current_dir(cluster.dir()).args(["node", "--log", "error"]).args(old.flags());
+            let _old_node = cluster.start_program("old", &mut command);
+            let ready = ["ready", "--wait", "90s", "--http", &old.http().to_string()];
+            let _ready = tool::run(command.get_program(), ready).expect_success();
+            let (mut source, mut target) = (Server::open(old.any_key(), 0), Server::open(to, 0));
+            source.run_each(5000, |i| format!("SET key{i} {i}"));
+            source.run("SET expiring value PXAT 4000000000000");
+            source.run("HOARD.SET soft value PX 9000000 SOFT 5000000");
+            source.run("HOARD.SET stale value SOFT 1");
+            source.run("BF.ADD filter item");
 
-    target.run("FLUSHALL");
-    let output = import(old.any_key(), to, &["--skip-unsupported"]);
-    assert_fails(&output, 0, "does not show which keys have tags");
-    assert!(output.stdout.contains(listed), "{output:?}");
-    source.run("DEL filter");
-    assert_same(&[old.any_key()], to, 0);
-    let Value::Array(soft) = target.run("HOARD.GET soft") else { panic!("not an array") };
-    assert!(matches!(soft[2], Value::Integer(4_000_000..=5_000_000)), "{soft:?}");
-    assert!(format!("{:?}", target.run("HOARD.GET stale")).contains("stale"));
+            let listed = "left out: key \"filter\" of database 0: a Bloom filter cannot be copied";
+            let output = import(old.listen(), to, &[]);
+            assert_fails(&output, 1, "1 item was left out as unsupported");
+            assert!(
+                output.stdout.contains(listed) && output.stdout.contains("copied 5003 keys"),
+                "{output:?}"
+            );
+
+            target.run("FLUSHALL");
+            let output = import(old.any_key(), to, &["--skip-unsupported"]);
+            assert_fails(&output, 0, "does not show which keys have tags");
+            assert!(output.stdout.contains(listed), "{output:?}");
+            source.run("DEL filter");
+            assert_same(&[old.any_key()], to, 0);
+            let Value::Array(soft) = target.run("HOARD.GET soft") else { panic!("not an array") };
+            assert!(matches!(soft[2], Value::Integer(4_000_000..=5_000_000)), "{soft:?}");
+            assert!(format!("{:?}", target.run("HOARD.GET stale")).contains("stale"));
+        }
+    }
 }

@@ -66,22 +66,6 @@ fn a_node_without_a_list_notices_members_with_another_secret() {
 }
 
 #[test]
-fn a_node_without_a_list_notices_members_from_e9a73d1_with_another_wire_version() {
-    let mut cluster = Cluster::of_binary(&release_path("e9a73d1", "hoard"), 3, &[]);
-    // After a graceful stop, the others only gossip to its address.
-    assert!(cluster.stop(0).success());
-    sleep_for(CREATION_TIME);
-    cluster.set_flags(0, &[]);
-    cluster.start(0);
-    assert_waits(&cluster, 0, "wire version");
-    sleep_for(CREATION_TIME);
-    assert_eq!(cluster.status(0)["cluster"], Json::Null);
-    // The others have not authenticated, so they cannot prevent a cluster for ever.
-    let created = cluster.hoard(0, "bootstrap").expect_success();
-    assert!(created.contains("created"), "{created}");
-}
-
-#[test]
 fn a_node_with_a_too_small_value_limit_never_becomes_a_member() {
     let mut cluster = Cluster::new(1);
     let epoch = cluster.status(0)["epoch"].clone();
@@ -108,4 +92,26 @@ fn secret_file(cluster: &Cluster, secret: &str) -> String {
     let path = cluster.dir().join(secret);
     fs::write(&path, secret).expect("the directory is writable");
     path.display().to_string()
+}
+
+mod long {
+    mod releases {
+        use super::super::*;
+
+        #[test]
+        fn a_node_without_a_list_notices_members_from_e9a73d1_with_another_wire_version() {
+            let mut cluster = Cluster::of_binary(&release_path("e9a73d1", "hoard"), 3, &[]);
+            // After a graceful stop, the others only gossip to its address.
+            assert!(cluster.stop(0).success());
+            sleep_for(CREATION_TIME);
+            cluster.set_flags(0, &[]);
+            cluster.start(0);
+            assert_waits(&cluster, 0, "wire version");
+            sleep_for(CREATION_TIME);
+            assert_eq!(cluster.status(0)["cluster"], Json::Null);
+            // The others have not authenticated, so they cannot prevent a cluster for ever.
+            let created = cluster.hoard(0, "bootstrap").expect_success();
+            assert!(created.contains("created"), "{created}");
+        }
+    }
 }

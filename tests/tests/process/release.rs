@@ -21,12 +21,14 @@ pub(crate) const V0_1_4: Release =
     Release { number: "0.1.4", commit: "e2645dc0", cluster_version: 5 };
 pub(crate) const V0_1_5: Release =
     Release { number: "0.1.5", commit: "34d5ca31", cluster_version: 6 };
+pub(crate) const V0_1_6: Release =
+    Release { number: "0.1.6", commit: "22c94aee", cluster_version: 7 };
 
 /// The release from which a running cluster can be upgraded.
-pub(crate) const LAST: Release = V0_1_5;
+pub(crate) const LAST: Release = V0_1_6;
 
 /// The releases whose data folders and backups are in `tests/recorded/`.
-pub(crate) const RECORDED: [Release; 5] = [V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5];
+pub(crate) const RECORDED: [Release; 6] = [V0_1_1, V0_1_2, V0_1_3, V0_1_4, V0_1_5, V0_1_6];
 
 impl Release {
     pub(crate) fn has(self, feature: Feature) -> bool {

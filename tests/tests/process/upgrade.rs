@@ -1,11 +1,11 @@
 //! Upgrades from the real binaries of the last release.
 //!
 //! `rolling`, `all_at_once`, `leadership` and `slow_links` have the scenarios, and the module with the commit of the release
-//! runs them. `UPGRADE_NODES="2 3 5"` sets the sizes of the clusters for rolling upgrades; the default is 3.
+//! runs them. A rolling upgrade has three nodes, and in long runs also two and five.
 
 mod all_at_once;
 mod data;
-mod from_34d5ca31;
+mod from_22c94aee;
 mod leadership;
 mod rolling;
 mod slow_links;

@@ -43,17 +43,11 @@ fn acknowledged_additions_are_counted_once_while_processes_are_killed() {
     count_while_processes_are_killed([hoard_writer_path(); 2], None);
 }
 
-#[test]
-fn the_released_writer_and_producer_share_a_queue_with_the_current_ones() {
-    let writers = [&LAST.writer(), hoard_writer_path()];
-    count_while_processes_are_killed(writers, Some(&LAST.producer()));
-}
-
 /// Runs a worker of each program. Each is killed between a commit and its confirmation. `producer` runs beside the
 /// producers of this process.
 fn count_while_processes_are_killed(programs: [&Path; 2], producer: Option<&Path>) {
     // Of nodes, of workers and of the database.
-    let kills_count = scatterhoard_scale::runs(2, 100);
+    let kills_count = scatterhoard_scale::runs(2, 100) as usize;
     let seed = 20_261_223;
     let mut random = StdRng::seed_from_u64(seed);
     let mut cluster = Cluster::new(3);
@@ -386,4 +380,16 @@ async fn has_no_pending_likes(writes: &Writes) -> bool {
         })
     };
     join_all((0..POSTS_COUNT).map(is_written)).await.iter().all(|&is_written| is_written)
+}
+
+mod long {
+    mod releases {
+        use super::super::*;
+
+        #[test]
+        fn the_released_writer_and_producer_share_a_queue_with_the_current_ones() {
+            let writers = [&LAST.writer(), hoard_writer_path()];
+            count_while_processes_are_killed(writers, Some(&LAST.producer()));
+        }
+    }
 }

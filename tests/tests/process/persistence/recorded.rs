@@ -3,6 +3,8 @@
 //!
 //! Each [`Recording`] has the data of [`fill`], of [`LATER`] and of [`Unfinished::writes`], which therefore never change.
 
+mod default_folder;
+mod earlier_version;
 mod metadata;
 mod unfinished;
 
@@ -62,7 +64,7 @@ const KILLED: Moment = Moment::After(End::Kill);
 /// It has snapshots, entries, and files that continue others after a recovery and after a split.
 #[test]
 fn a_node_starts_from_a_folder_whose_files_continue_each_other() {
-    compare_and_upgrade(start_on_copies(&[recording_path("data-1")]), None);
+    compare_and_upgrade(start_on_copies(&[recording_path("data-1")]), hoard_path(), None);
 }
 
 #[test]
@@ -144,7 +146,7 @@ impl Recording {
         let status = stored.cluster.status(0);
         assert_eq!(status["persistence"]["mode"], self.mode);
         assert_eq!(status["cluster_version"]["required"], self.release.cluster_version);
-        compare_and_upgrade(stored, unfinished);
+        compare_and_upgrade(stored, hoard_path(), unfinished);
     }
 
     fn record(self, to: &Path) {
@@ -152,10 +154,7 @@ impl Recording {
         let mut stored = Stored::create(&release.binary(), RECORDED_IP, nodes_count, |node, _| {
             [vec![format!("--fsync={mode}")], name_flags(node, nodes_count)].concat()
         });
-        fill(&mut stored.open(0, 0));
-        stored.cluster.wait_ready();
-        stored.open(0, 0).run("SAVE");
-        LATER.iter().for_each(|line| drop(stored.open(0, 0).run(line)));
+        write_recorded_data(&mut stored);
         match moment {
             Moment::After(End::Stop) => stored.end_all(End::Stop),
             Moment::After(End::Kill) => {
@@ -171,6 +170,14 @@ impl Recording {
         (0..nodes_count)
             .for_each(|node| copy_folder(&stored.folder(node), &to.join(node.to_string())));
     }
+}
+
+/// Some of it is in a snapshot, and the rest follows that.
+fn write_recorded_data(stored: &mut Stored) {
+    fill(&mut stored.open(0, 0));
+    stored.cluster.wait_ready();
+    stored.open(0, 0).run("SAVE");
+    LATER.iter().for_each(|line| drop(stored.open(0, 0).run(line)));
 }
 
 /// Exclusive names let several nodes start at other addresses than the recorded ones.
@@ -192,15 +199,19 @@ pub(crate) fn start_on_copies(folders: &[PathBuf]) -> Stored {
 
 /// Ends all nodes as `kill -9` does, and starts them again. They must have kept the latest cluster version.
 pub(crate) fn kill_and_start(cluster: &mut Cluster) {
+    kill_and_start_binary(cluster, hoard_path());
+}
+
+fn kill_and_start_binary(cluster: &mut Cluster, binary: &Path) {
     (0..cluster.len()).for_each(|node| cluster.kill(node));
-    (0..cluster.len()).for_each(|node| cluster.start(node));
+    (0..cluster.len()).for_each(|node| cluster.start_binary(node, binary));
     cluster.wait_ready();
     assert_eq!(cluster.status(0)["cluster_version"]["active"], LATEST);
 }
 
 /// Compares everything with a node that has executed the recorded commands. Compares again after an upgrade, further
-/// writes, and a crash.
-fn compare_and_upgrade(mut stored: Stored, unfinished: Option<Unfinished>) {
+/// writes, a crash, and a start of `binary`.
+fn compare_and_upgrade(mut stored: Stored, binary: &Path, unfinished: Option<Unfinished>) {
     let other = Cluster::new(1);
     let [witness, loaded] = [&other, &stored.cluster].map(|it| it.ports(0).any_key());
     fill(&mut Server::open(witness, 0));
@@ -223,7 +234,7 @@ fn compare_and_upgrade(mut stored: Stored, unfinished: Option<Unfinished>) {
     pair.run(&UPGRADED);
     let status = stored.cluster.status(0);
     stored.make_durable(status["persistence"]["mode"].as_str().expect("a text"));
-    kill_and_start(&mut stored.cluster);
+    kill_and_start_binary(&mut stored.cluster, binary);
     pair.assert_same();
     assert_eq!(stored.open(0, 0).number("EXISTS soft hash string"), 1);
 }

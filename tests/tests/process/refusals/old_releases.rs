@@ -11,20 +11,21 @@ use std::thread::{self, JoinHandle};
 
 use scatterhoard_ring::LAST_RELEASE;
 use scatterhoard_tests::process::resp::Value;
-use scatterhoard_tests::process::{Cluster, hoard_path, release_path, sleep_for, wait_until};
+use scatterhoard_tests::process::{Cluster, hoard_path, sleep_for, wait_until};
 use serde_json::Value as Json;
 
 use super::{CREATION_TIME, TIMEOUT, assert_waits};
 use crate::persistence::{End, Stored, files};
+use crate::release::V0_1_5;
 
 fn advice() -> String {
     format!("upgrade all nodes to {LAST_RELEASE} first, and run `hoard upgrade`")
 }
 
-/// The hello of a node of release 0.1.4. `cluster` is zero unless it is a member.
+/// The hello of a node of release 0.1.5. `cluster` is zero unless it is a member.
 fn old_hello(cluster: u128) -> Vec<u8> {
     let (node, message_bytes_max) = (7_u64.to_be_bytes(), (1_u64 << 30).to_be_bytes());
-    [&cluster.to_be_bytes()[..], &node, &[0], &message_bytes_max, &[9; 32], b"\x050.1.4\x00"]
+    [&cluster.to_be_bytes()[..], &node, &[0], &message_bytes_max, &[9; 32], b"\x050.1.5\x00"]
         .concat()
 }
 
@@ -40,7 +41,7 @@ fn read_packet(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     stream.read_exact(&mut payload).map(|()| payload)
 }
 
-/// A peer port that welcomes every caller as a node of release 0.1.4 does, until it is dropped.
+/// A peer port that welcomes every caller as a node of release 0.1.5 does, until it is dropped.
 struct OldNode {
     addr: SocketAddr,
     is_stopped: Arc<AtomicBool>,
@@ -117,7 +118,7 @@ fn an_old_caller_gets_the_way_to_upgrade() {
     let mut stream = TcpStream::connect(cluster.ports(0).peer()).unwrap();
     write_packet(&mut stream, &[&[0; 9][..], &old_hello(0)].concat()).unwrap();
     let refusal = String::from_utf8(read_packet(&mut stream).unwrap()).unwrap();
-    assert!(refusal.starts_with("\x01release 0.1.4") && refusal.ends_with(&advice()), "{refusal}");
+    assert!(refusal.starts_with("\x01release 0.1.5") && refusal.ends_with(&advice()), "{refusal}");
 }
 
 #[test]
@@ -159,44 +160,51 @@ fn a_node_among_old_ones_keeps_its_folder() {
     assert_has_key(&mut stored.cluster, &created);
 }
 
-#[test]
-fn a_node_beside_e2645dc0_is_refused_in_both_directions_and_keeps_its_folder() {
-    let old = &release_path("e2645dc0", "hoard");
-    let mut stored = Stored::of_binary(old, 3, "always", &[]);
-    set_key(&stored.cluster);
-    let created = stored.cluster.status(0)["cluster"].clone();
-    let try_alone = |stored: &mut Stored, refused: &Path, accepted: &Path| {
-        stored.cluster.kill(0);
-        let (data, earlier_bytes) = (data_of(&stored.folder(0)), stored.cluster.log(0).len());
-        stored.cluster.start_binary(0, refused);
-        wait_until("it is refused", TIMEOUT, || {
-            stored.cluster.log(0)[earlier_bytes..].contains(&advice())
-        });
-        sleep_for(CREATION_TIME);
-        assert_eq!(stored.cluster.hoard(0, "ready").status, Some(1));
-        stored.cluster.kill(0);
-        assert!(data == data_of(&stored.folder(0)), "the folder has changed");
-        stored.cluster.start_binary(0, accepted);
-        assert_has_key(&mut stored.cluster, &created);
-    };
-    try_alone(&mut stored, hoard_path(), old);
+mod long {
+    mod releases {
+        use super::super::*;
 
-    // Folders may skip a release, if all nodes stop.
-    stored.end_all(End::Stop);
-    (0..3).for_each(|node| stored.cluster.start(node));
-    assert_has_key(&mut stored.cluster, &created);
-    try_alone(&mut stored, old, hoard_path());
-}
+        #[test]
+        fn a_node_beside_34d5ca31_is_refused_in_both_directions_and_keeps_its_folder() {
+            let old = &V0_1_5.binary();
+            let mut stored = Stored::of_binary(old, 3, "always", &[]);
+            set_key(&stored.cluster);
+            let created = stored.cluster.status(0)["cluster"].clone();
+            let try_alone = |stored: &mut Stored, refused: &Path, accepted: &Path| {
+                stored.cluster.kill(0);
+                let (data, earlier_bytes) =
+                    (data_of(&stored.folder(0)), stored.cluster.log(0).len());
+                stored.cluster.start_binary(0, refused);
+                wait_until("it is refused", TIMEOUT, || {
+                    stored.cluster.log(0)[earlier_bytes..].contains(&advice())
+                });
+                sleep_for(CREATION_TIME);
+                assert_eq!(stored.cluster.hoard(0, "ready").status, Some(1));
+                stored.cluster.kill(0);
+                assert!(data == data_of(&stored.folder(0)), "the folder has changed");
+                stored.cluster.start_binary(0, accepted);
+                assert_has_key(&mut stored.cluster, &created);
+            };
+            try_alone(&mut stored, hoard_path(), old);
 
-#[test]
-fn a_node_without_a_list_beside_e2645dc0_creates_no_cluster_in_both_directions() {
-    let old = &release_path("e2645dc0", "hoard");
-    for (refused, members) in [(hoard_path(), old.as_path()), (old, hoard_path())] {
-        let mut cluster = Cluster::of_binary(members, 3, &[]);
-        // It then remembers no members.
-        assert!(cluster.stop(0).success());
-        cluster.set_flags(0, &[]);
-        cluster.start_binary(0, refused);
-        assert_stays_outside(&mut cluster, 0);
+            // Folders may skip a release, if all nodes stop.
+            stored.end_all(End::Stop);
+            (0..3).for_each(|node| stored.cluster.start(node));
+            assert_has_key(&mut stored.cluster, &created);
+            try_alone(&mut stored, old, hoard_path());
+        }
+
+        #[test]
+        fn a_node_without_a_list_beside_34d5ca31_creates_no_cluster_in_both_directions() {
+            let old = &V0_1_5.binary();
+            for (refused, members) in [(hoard_path(), old.as_path()), (old, hoard_path())] {
+                let mut cluster = Cluster::of_binary(members, 3, &[]);
+                // It then remembers no members.
+                assert!(cluster.stop(0).success());
+                cluster.set_flags(0, &[]);
+                cluster.start_binary(0, refused);
+                assert_stays_outside(&mut cluster, 0);
+            }
+        }
     }
 }

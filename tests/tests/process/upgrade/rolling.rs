@@ -1,9 +1,8 @@
 //! Upgrades of one node after the other, while the cluster serves.
 
 use std::path::Path;
-use std::{env, thread};
+use std::thread;
 
-use scatterhoard_launch::hoard::{join_flags, majority_flags};
 use scatterhoard_tests::process::client::{CallOutcome, Client};
 use scatterhoard_tests::process::resp::Value;
 use scatterhoard_tests::process::workload::{Mix, Workload};
@@ -22,9 +21,8 @@ pub(super) fn under_load(release: Release, mode: Option<&str>) {
     let secret = SecretFile::new("upgrade");
     // It gets more partitions while it is mixed.
     let flags = ["--partitions=1", "--min-replicas", "1", "--secret-file", secret.path()];
-    let sizes = env::var("UPGRADE_NODES").unwrap_or_else(|_| "3".to_owned());
-    for size in sizes.split_whitespace() {
-        let nodes_count = size.parse().expect("a number of nodes");
+    let sizes: &[usize] = if scatterhoard_scale::is_long() { &[2, 3, 5] } else { &[3] };
+    for &nodes_count in sizes {
         if let Some(mode) = mode {
             let mut stored = Stored::of_binary(&release.binary(), nodes_count, mode, &flags);
             run(release, &mut stored.cluster, &refusal_by_folder());
@@ -140,22 +138,9 @@ impl Upgrade<'_> {
     }
 }
 
-/// Each node gets `--replica-reads` with the new release.
+/// All nodes have `--replica-reads`, so the followers of each release need the positions of the other's leaders.
 pub(super) fn with_replica_reads(release: Release) {
-    const LOCAL: &str = "hoard_replica_reads_total";
-    const TOO_EARLY: &str = "hoard_replica_reads_forwarded_total{reason=\"version\"}";
-    let mut cluster = Cluster::of_binary(&release.binary(), 3, &[]);
-    let seeds = Vec::from_iter((0..3).map(|node| cluster.ports(node)));
-    let read_own_writes = |node: usize, value: &str| {
-        let mut client = Client::new(vec![seeds[node].any_key()]);
-        for key in (0..20).map(|number| format!("own:{number}")) {
-            client.execute_with_retries(&[b"SET", key.as_bytes(), value.as_bytes()]);
-            for _ in 0..3 {
-                let found = client.execute_with_retries(&[b"GET", key.as_bytes()]);
-                assert_eq!(found, Value::bulk(value.to_owned()));
-            }
-        }
-    };
+    let mut cluster = Cluster::of_binary(&release.binary(), 3, &["--replica-reads", "0"]);
     let workload = &Workload::new(3).with_mix(Mix { pause_ms_max: 60, ..Mix::default() });
     thread::scope(|scope| {
         // At the cluster ports, where the flag changes no read.
@@ -164,29 +149,37 @@ pub(super) fn with_replica_reads(release: Release) {
             scope.spawn(move || workload.run_client(number, listens, false));
         }
         let _finish = workload.stop_on_drop();
-        for (node, &ports) in seeds.iter().enumerate() {
-            let usual = [majority_flags(3).to_vec(), join_flags(ports, &seeds)].concat();
-            let flags = usual.iter().map(String::as_str).chain(["--replica-reads", "0"]);
+        for node in 0..3 {
             End::Stop.apply(&mut cluster, node);
-            cluster.set_flags(node, &Vec::from_iter(flags));
             cluster.start(node);
             cluster.wait_ready();
-            wait_until("it forwards a read", TIMEOUT, || {
-                (0..3).for_each(|through| read_own_writes(through, &format!("{node}.{through}")));
-                metric(&cluster, node, TOO_EARLY) > 0
-            });
+            read_from_followers(&cluster, &node.to_string());
         }
-        assert_eq!([0, 1, 2].map(|node| metric(&cluster, node, LOCAL)), [0; 3]);
         complete_upgrade(&cluster, 0);
-        for node in 0..3 {
-            wait_until("it answers from a follower", TIMEOUT, || {
-                read_own_writes(node, &node.to_string());
-                metric(&cluster, node, LOCAL) > 0
-            });
-        }
+        read_from_followers(&cluster, "upgraded");
         wait_until("the history is long enough", TIMEOUT, || workload.done_count() > 2000);
     });
     assert_no_write_is_lost(workload, &cluster.listen_addrs());
+}
+
+/// Reads its own writes through each node, until that has answered from a follower.
+fn read_from_followers(cluster: &Cluster, round: &str) {
+    for (node, addr) in cluster.any_key_addrs().into_iter().enumerate() {
+        let local_count = || metric(cluster, node, "hoard_replica_reads_total");
+        let earlier_count = local_count();
+        let value = format!("{round}.{node}");
+        let mut client = Client::new(vec![addr]);
+        wait_until("it answers from a follower", TIMEOUT, || {
+            for key in (0..20).map(|number| format!("own:{number}")) {
+                client.execute_with_retries(&[b"SET", key.as_bytes(), value.as_bytes()]);
+                for _ in 0..3 {
+                    let found = client.execute_with_retries(&[b"GET", key.as_bytes()]);
+                    assert_eq!(found, Value::bulk(value.clone()));
+                }
+            }
+            local_count() > earlier_count
+        });
+    }
 }
 
 fn metric(cluster: &Cluster, node: usize, name: &str) -> u64 {

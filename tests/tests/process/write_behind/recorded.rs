@@ -11,7 +11,7 @@ use crate::backup::recorded::recording_path;
 use crate::import::contents::{Server, text};
 use crate::persistence::recorded::{RECORDED_IP, kill_and_start, start_on_copies};
 use crate::persistence::{Stored, copy_folder};
-use crate::release::{Release, V0_1_3, V0_1_4, V0_1_5};
+use crate::release::{Release, V0_1_3, V0_1_4, V0_1_5, V0_1_6};
 use crate::upgrade::complete_upgrade;
 
 /// Its batch is in the database, but not confirmed.
@@ -81,6 +81,11 @@ fn each_operation_in_the_queue_of_0_1_5_is_written_once() -> Result<(), Reason> 
     continue_queue(V0_1_5)
 }
 
+#[test]
+fn each_operation_in_the_queue_of_0_1_6_is_written_once() -> Result<(), Reason> {
+    continue_queue(V0_1_6)
+}
+
 fn continue_queue(release: Release) -> Result<(), Reason> {
     let path = recording_path(release.number).join("queue");
     if !path.exists() {
@@ -106,6 +111,7 @@ fn continue_queue(release: Release) -> Result<(), Reason> {
         let pool = PgPool::connect(&postgres.url()).await?;
         let dump = fs::read_to_string(path.join("postgres.sql"))?;
         sqlx::raw_sql(AssertSqlSafe(dump)).execute(&pool).await?;
+        let recorded_tables = tables(&pool).await?;
         let writes = Writes::connect(cluster.addresses()).await?;
         let sink = SqlSink::connect(&postgres.url()).await?;
         for (id, is_committed) in [(COMMITTED, true), (FROZEN, false)] {
@@ -135,8 +141,16 @@ fn continue_queue(release: Release) -> Result<(), Reason> {
             expected.extend(CREATED);
         }
         assert_eq!(sqlx::query_scalar::<_, String>(rows).fetch_all(&pool).await?, expected);
+        assert_eq!(tables(&pool).await?, recorded_tables, "an installation stays in its schema");
         Ok(())
     })
+}
+
+/// The tables of write-behind, each with its schema.
+async fn tables(pool: &PgPool) -> Result<Vec<String>, sqlx::Error> {
+    let query = "SELECT schemaname || '.' || tablename FROM pg_tables \
+        WHERE tablename LIKE 'scatterhoard%' ORDER BY 1";
+    sqlx::query_scalar(query).fetch_all(pool).await
 }
 
 fn record(release: Release, to: &Path) -> Result<(), Reason> {

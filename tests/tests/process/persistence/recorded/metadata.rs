@@ -79,6 +79,21 @@ fn a_node_keeps_its_compression_and_the_files_that_it_has_set_aside() {
     });
 }
 
+/// Without the record of the earlier flags, a weaker mode would not count as an edit.
+#[test]
+fn a_flag_that_was_edited_since_the_last_start_applies() {
+    let mut cluster = Cluster::new(0);
+    let folder = cluster.dir().join("data");
+    copy_folder(&recording_path("0.1.6/data/single-always-stopped/0"), &folder);
+    cluster.add_node(&["--fsync=everysec", "--data-dir", folder.to_str().unwrap()]);
+    cluster.wait_ready();
+    verify_and_upgrade(&mut cluster, |cluster| {
+        wait_until("the mode", Duration::from_secs(60), || {
+            cluster.status(0)["persistence"]["mode"] == "everysec"
+        });
+    });
+}
+
 /// The third node had missed a recovery, and was killed before it had judged its old files.
 #[test]
 fn a_pending_set_is_deleted_if_the_cluster_has_its_writes() {
@@ -112,7 +127,7 @@ fn fencing_tokens_stay_ahead_after_a_time_reset_and_after_a_start_on_a_full_disk
 /// The release took over the files of a Redis, ran `ACL SETUSER kept +set` and `SET k new`, and wrote such files itself.
 #[test]
 fn a_node_that_replaced_redis_recognizes_its_own_files_and_the_edits_of_its_redis_conf() {
-    ["0.1.2/takeover", "0.1.3/takeover"].into_iter().for_each(continue_takeover);
+    ["0.1.2/takeover", "0.1.3/takeover", "0.1.6/takeover"].into_iter().for_each(continue_takeover);
 }
 
 fn continue_takeover(recording: &str) {

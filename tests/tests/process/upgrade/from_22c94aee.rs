@@ -1,4 +1,4 @@
-//! Upgrades from release 0.1.5, which has cluster version 6.
+//! Upgrades from release 0.1.6, which has cluster version 7.
 
 use super::{all_at_once, leadership, rolling, slow_links};
 use crate::release::LAST;
@@ -9,7 +9,7 @@ fn a_cluster_is_upgraded_under_load_with_a_kill_and_a_rollback() {
 }
 
 #[test]
-fn replica_reads_begin_only_when_a_rolling_upgrade_is_complete() {
+fn followers_of_both_releases_answer_reads_during_a_rolling_upgrade() {
     rolling::with_replica_reads(LAST);
 }
 
@@ -34,21 +34,6 @@ fn an_old_node_that_returns_after_the_upgrade_serves_no_stale_value() {
 }
 
 #[test]
-fn a_cluster_with_folders_is_upgraded_under_load_with_a_kill_and_a_rollback() {
-    rolling::under_load(LAST, Some("everysec"));
-}
-
-#[test]
-fn all_nodes_change_their_release_after_a_kill_and_after_a_stop_in_the_mode_always() {
-    all_at_once::under_load(LAST, 3, "always");
-}
-
-#[test]
-fn all_nodes_change_their_release_after_a_kill_and_after_a_stop_in_the_mode_everysec() {
-    all_at_once::under_load(LAST, 3, "everysec");
-}
-
-#[test]
 fn all_nodes_change_their_release_after_a_kill_and_after_a_stop_in_the_mode_snapshot() {
     all_at_once::under_load(LAST, 3, "snapshot");
 }
@@ -61,4 +46,23 @@ fn a_single_node_changes_its_release_after_a_kill_and_after_a_stop() {
 #[test]
 fn the_old_release_refuses_all_folders_after_the_upgrade_and_damages_none() {
     all_at_once::late_rollback(LAST);
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_cluster_with_folders_is_upgraded_under_load_with_a_kill_and_a_rollback() {
+        rolling::under_load(LAST, Some("everysec"));
+    }
+
+    #[test]
+    fn all_nodes_change_their_release_after_a_kill_and_after_a_stop_in_the_mode_always() {
+        all_at_once::under_load(LAST, 3, "always");
+    }
+
+    #[test]
+    fn all_nodes_change_their_release_after_a_kill_and_after_a_stop_in_the_mode_everysec() {
+        all_at_once::under_load(LAST, 3, "everysec");
+    }
 }
