@@ -105,7 +105,7 @@ pub(crate) fn ready(args: &ReadyArgs) -> anyhow::Result<ExitCode> {
         }
         if deadline.is_none_or(|deadline| Instant::now() + READY_POLL_INTERVAL > deadline) {
             spinner.finish_and_clear();
-            return report_not_ready(client, &response?);
+            return report_not_ready(client, &response?, &args.admin);
         }
         spinner.set_message(match &response {
             Ok(response) => terminal::plain_line(response.text.lines().next().unwrap_or_default()),
@@ -116,11 +116,15 @@ pub(crate) fn ready(args: &ReadyArgs) -> anyhow::Result<ExitCode> {
     }
 }
 
-fn report_not_ready(client: &HttpClient, response: &HttpResponse) -> anyhow::Result<ExitCode> {
+fn report_not_ready(
+    client: &HttpClient,
+    response: &HttpResponse,
+    args: &AdminArgs,
+) -> anyhow::Result<ExitCode> {
     match response.status {
         503 => {
             print_text("not ready\n");
-            for reason in response.text.lines() {
+            for reason in advice::complete_commands(&response.text, args).lines() {
                 print_text(&format!("  {reason}\n"));
             }
             Ok(ExitCode::FAILURE)
@@ -164,28 +168,27 @@ pub(crate) fn recover(args: &RecoverArgs) -> anyhow::Result<ExitCode> {
         progress::pause(5 * READY_POLL_INTERVAL);
         response = get(client, "/api/lost-groups")?;
     }
-    let flags = advice::Flags::new(&args.admin);
     let (text, code) = match (response.status, response.text.as_str()) {
-        (200, "") => {
-            ("every partition and the controller have a quorum\n".to_owned(), ExitCode::SUCCESS)
-        }
-        (200, text) => (format!("{text}{}\n", flags.reminder()), ExitCode::FAILURE),
+        (200, "") => ("every partition and the controller have a quorum\n", ExitCode::SUCCESS),
+        (200, text) => (text, ExitCode::FAILURE),
         _ => {
-            print_text(&other_problems(client, &flags).unwrap_or_default());
+            let text = other_problems(client).unwrap_or_default();
+            print_text(&advice::complete_commands(&text, &args.admin));
             return response_error(client, &response);
         }
     };
-    print_text(&(text + &other_problems(client, &flags).unwrap_or_default()));
+    let text = text.to_owned() + &other_problems(client).unwrap_or_default();
+    print_text(&advice::complete_commands(&text, &args.admin));
     Ok(code)
 }
 
 /// The problems in the status, except for lost quorums: `/api/lost-groups` has newer decisions about those.
-fn other_problems(client: &HttpClient, flags: &advice::Flags) -> Option<String> {
+fn other_problems(client: &HttpClient) -> Option<String> {
     let status: Status =
         decode(&get(client, "/api/status").ok()?.text, terminal::make_plain).ok()?;
     let mut problems = status.problems?;
     problems.retain(|it| it.kind != "lost_quorum");
-    Some(advice::describe_problems(&problems, flags))
+    Some(advice::describe_problems(&problems))
 }
 
 /// `hoard bootstrap`.

@@ -1,58 +1,17 @@
 //! Problems with the advice of their node, and commands that reach that node when they are pasted.
-//!
-//! Only the field `command` of a problem is completed. The sentences of a node are printed as they are.
 
 use std::borrow::Cow;
+use std::fmt::Write as _;
 
 use scatterhoard_api::{Level, Problem};
 
 use crate::args::{AdminArgs, TlsArgs};
 
-/// The flags with which this run reaches its node, except for the password. They are quoted for a shell, each after a space.
-#[derive(Clone)]
-pub(super) struct Flags {
-    of_hoard: String,
-    /// `redis-cli` has the same flags for TLS.
-    of_tls: String,
-}
-
-impl Flags {
-    pub(super) fn new(args: &AdminArgs) -> Self {
-        let TlsArgs { tls, cacert, cert, key, sni, .. } = &args.tls;
-        let mut of_tls = String::new();
-        for (name, path) in [("cacert", cacert), ("cert", cert), ("key", key)] {
-            of_tls.extend(path.as_ref().map(|it| flag(name, &it.to_string_lossy())));
-        }
-        of_tls.extend(sni.as_deref().map(|it| flag("sni", it)));
-        let scheme = if args.http.has_tls || *tls { "https://" } else { "" };
-        let mut of_hoard = flag("http", &format!("{scheme}{}", args.http.addr)) + &of_tls;
-        of_hoard.extend(args.user.as_deref().map(|it| flag("user", it)));
-        Self { of_hoard, of_tls }
-    }
-
-    /// The line for a [`Problem::command`].
-    pub(super) fn command_line(&self, command: &str) -> String {
-        let Self { of_hoard, of_tls } = self;
-        match command.starts_with("hoard ") {
-            true => format!("    {command}{of_hoard}\n"),
-            false => format!("    {command}\n").replace("--tls ", &format!("--tls{of_tls} ")),
-        }
-    }
-
-    /// The sentence that follows the reasons for a wait. These name commands such as `hoard recover --ended`, which must not
-    /// go to another cluster at the default address.
-    pub(super) fn reminder(&self) -> String {
-        format!("To run a command of hoard from this text, add:{}", self.of_hoard)
-    }
-}
-
-fn flag(name: &str, value: &str) -> String {
-    // shlex refuses only a null byte, which neither arguments nor variables can have.
-    format!(" --{name} {}", shlex::try_quote(value).unwrap_or(Cow::Borrowed("''")))
-}
+/// The commands in the texts of nodes that take no address, or that of another node.
+const UNCHANGED: [&str; 3] = ["hoard node", "hoard check", "hoard upgrade"];
 
 /// A line for each problem. Those with the same advice stand together, and it follows them once.
-pub(super) fn describe_problems(problems: &[Problem], flags: &Flags) -> String {
+pub(super) fn describe_problems(problems: &[Problem]) -> String {
     let remedy = |it: &Problem| (it.advice.clone(), it.command.clone());
     let mut groups = Vec::<Vec<&Problem>>::new();
     for problem in problems {
@@ -69,7 +28,7 @@ pub(super) fn describe_problems(problems: &[Problem], flags: &Flags) -> String {
         lines.extend(group.iter().map(|it| describe_problem(it)));
         let (advice, command) = remedy(group[0]);
         lines.extend(advice.map(|it| format!("  {it}\n")));
-        lines.extend(command.filter(|it| it != "hoard status").map(|it| flags.command_line(&it)));
+        lines.extend(command.filter(|it| it != "hoard status").map(|it| format!("    `{it}`\n")));
     }
     lines
 }
@@ -81,8 +40,48 @@ fn describe_problem(problem: &Problem) -> String {
     format!("{level}{readiness}: {}\n", problem.text)
 }
 
+/// Adds the flags of this run to the commands between backticks, except for the password. A command on a line of its own
+/// loses its backticks, which a shell would interpret.
+pub(super) fn complete_commands(text: &str, args: &AdminArgs) -> String {
+    let files = tls_flags(&args.tls);
+    let scheme = if args.http.has_tls || args.tls.tls { "https://" } else { "" };
+    let mut flags = format!(" --http {}{files}", quoted(&format!("{scheme}{}", args.http.addr)));
+    flags.extend(args.user.as_deref().map(|it| format!(" --user {}", quoted(it))));
+    let complete = |part: &str| {
+        let is_unchanged = UNCHANGED.iter().any(|it| part.starts_with(it))
+            || part.ends_with(" --ended")
+            || part.contains(" --http ");
+        match part.starts_with("hoard ") && !is_unchanged {
+            true => format!("{part}{flags}"),
+            false => part.replace("redis-cli --tls", &format!("redis-cli --tls{files}")),
+        }
+    };
+    let lines = text.split_inclusive('\n').map(|line| {
+        let parts = line.split('`').enumerate();
+        let parts = parts.map(|(at, it)| if at % 2 == 1 { complete(it) } else { it.to_owned() });
+        Vec::from_iter(parts).join(if line.starts_with("    `") { "" } else { "`" })
+    });
+    lines.collect()
+}
+
+/// `redis-cli` has the same flags.
+fn tls_flags(TlsArgs { cacert, cert, key, sni, .. }: &TlsArgs) -> String {
+    let mut flags = String::new();
+    for (flag, path) in [("cacert", cacert), ("cert", cert), ("key", key)] {
+        if let Some(path) = path {
+            let _infallible = write!(flags, " --{flag} {}", quoted(&path.to_string_lossy()));
+        }
+    }
+    flags.extend(sni.as_deref().map(|it| format!(" --sni {}", quoted(it))));
+    flags
+}
+
+fn quoted(word: &str) -> Cow<'_, str> {
+    shlex::try_quote(word).expect("neither an argument nor a variable has a null byte")
+}
+
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use clap::Parser;
 
     use super::*;
@@ -93,27 +92,26 @@ pub(super) mod tests {
         admin: AdminArgs,
     }
 
-    pub(in crate::admin) fn flags(words: &[&str]) -> Flags {
-        Flags::new(&Line::parse_from([&["hoard"], words].concat()).admin)
-    }
-
     #[test]
     fn commands_get_the_address_and_the_files_but_no_password() {
-        let flags = flags(&["--http", "https://a:1", "--cacert", "my ca", "--password", "secret"]);
-        for (command, expected) in [
-            ("hoard queues", "hoard queues --http https://a:1 --cacert 'my ca'"),
-            ("redis-cli --tls -p 2 save", "redis-cli --tls --cacert 'my ca' -p 2 save"),
-            ("redis-cli -p 2 save", "redis-cli -p 2 save"),
-            ("ping -c 5 10.0.0.1", "ping -c 5 10.0.0.1"),
+        let line = ["hoard", "--http", "https://a:1", "--cacert", "my ca", "--password", "secret"];
+        let args = Line::parse_from(line).admin;
+        for (text, expected) in [
+            (
+                "run `hoard recover --ended n1`",
+                "run `hoard recover --ended n1 --http https://a:1 --cacert 'my ca'`",
+            ),
+            ("    `hoard queues`\n", "    hoard queues --http https://a:1 --cacert 'my ca'\n"),
+            (
+                "    `redis-cli --tls -p 2 save`\n",
+                "    redis-cli --tls --cacert 'my ca' -p 2 save\n",
+            ),
+            (
+                "see `hoard recover --ended`, `hoard node`",
+                "see `hoard recover --ended`, `hoard node`",
+            ),
         ] {
-            assert_eq!(flags.command_line(command), format!("    {expected}\n"));
+            assert_eq!(complete_commands(text, &args), expected);
         }
-        assert!(flags.reminder().ends_with("add: --http https://a:1 --cacert 'my ca'"));
-    }
-
-    #[test]
-    fn a_shell_reads_each_value_as_one_word() {
-        let flags = flags(&["--http", "[::1]:1", "--cacert", "~/it's", "--user", "$ü"]);
-        assert_eq!(flags.of_hoard, r#" --http '[::1]:1' --cacert "~/it's" --user '$ü'"#);
     }
 }

@@ -11,8 +11,7 @@ use scatterhoard_api::{
 };
 
 use crate::admin;
-use crate::admin::advice::{self, Flags};
-use crate::admin::{balancing, compression, hit_ratio, moves, persistence, replicas};
+use crate::admin::{advice, balancing, compression, hit_ratio, moves, persistence, replicas};
 use crate::args::StatusArgs;
 use crate::output::format::{compare_names, format_table};
 use crate::output::numbers::{format_bytes, format_share};
@@ -31,8 +30,11 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
         print_text(&format!("{}\n", response.text.trim_end()));
         return Ok(ExitCode::SUCCESS);
     }
-    let flags = Flags::new(&args.admin);
-    let mut overview = parse(&response.text, &flags).with_context(|| client.to_string())?;
+    let mut overview = parse(&response.text)
+        .map_err(|error| {
+            anyhow::anyhow!(advice::complete_commands(&format!("{error:#}"), &args.admin))
+        })
+        .with_context(|| client.to_string())?;
     // The node asks the other members itself: from here, their HTTP ports may be unreachable.
     let may_evict = overview.cluster.members.iter().any(|it| it.memory_limit_bytes > Some(0));
     let lacks_sizes = overview.cluster.database_usage.iter().any(|it| it.keys.is_none());
@@ -44,12 +46,12 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
         || !overview.data_folders.is_empty()
         || !overview.cluster.partitions.iter().all(is_known)
     {
-        overview = parse(&admin::get(client, "/api/status?cluster")?.text, &flags)
+        overview = parse(&admin::get(client, "/api/status?cluster")?.text)
             .with_context(|| client.to_string())?;
     }
     overview.query_leaders(|http| {
         let response = admin::get(&client.for_member(http)?, "/api/status?local").ok()?;
-        parse(&response.text, &flags).ok()
+        parse(&response.text).ok()
     });
     if overview.cluster.members.iter().any(|it| it.compression.is_some()) {
         overview.compression = compression::summary(client).ok();
@@ -58,19 +60,16 @@ pub(crate) fn run(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     if overview.cluster.ready {
         overview.queues = get_json(client, "/api/queues").unwrap_or_default();
     }
-    print_text(&overview.render());
+    print_text(&advice::complete_commands(&overview.render(), &args.admin));
     Ok(ExitCode::SUCCESS)
 }
 
-fn parse(response: &str, flags: &Flags) -> anyhow::Result<Overview> {
+fn parse(response: &str) -> anyhow::Result<Overview> {
     let Status { cluster, name, problems, details, data_folders, .. } =
         admin::decode(response, terminal::make_plain)?;
     let Some((id, mut cluster)) = cluster.zip(details) else {
-        let mut texts = Vec::from_iter(problems.into_iter().flatten().map(|it| it.text));
-        if let Some(last) = texts.last_mut() {
-            *last = format!("{}. {}", last.trim_end_matches('.'), flags.reminder());
-        }
-        return Err(admin::not_member(&texts));
+        let texts = problems.into_iter().flatten().map(|it| it.text);
+        return Err(admin::not_member(&Vec::from_iter(texts)));
     };
     cluster.members.sort_by(|a, b| compare_names(&a.name, &b.name));
     let hit_ratios = cluster.hit_ratio_estimate.take().into_iter().collect();
@@ -83,7 +82,6 @@ fn parse(response: &str, flags: &Flags) -> anyhow::Result<Overview> {
         compression: None,
         hit_ratios,
         queues: Queues::new(),
-        flags: flags.clone(),
     })
 }
 
@@ -110,7 +108,6 @@ struct Overview {
     /// Of this node and the other leaders.
     hit_ratios: Vec<HitRatioEstimate>,
     queues: Queues,
-    flags: Flags,
 }
 
 impl Overview {
@@ -237,14 +234,11 @@ impl Overview {
     /// Lists the problems with the names of the affected members and partitions, or reports that there are
     /// none.
     fn render_problems(&self) -> String {
-        let mut lines = advice::describe_problems(&self.problems, &self.flags);
-        if self.problems.iter().any(|it| it.kind == "lost_quorum") {
-            let _infallible = writeln!(lines, "{}", self.flags.reminder());
-        }
+        let mut lines = advice::describe_problems(&self.problems);
         for (name, _) in self.queues.iter().filter(|(_, queue)| queue.dead_letters > 0) {
             let text = format!("the queue {name} has dead letters");
             if !lines.contains(&text) {
-                lines += &format!("warning: {text}\n{}", self.flags.command_line("hoard queues"));
+                let _infallible = writeln!(lines, "warning: {text}\n    `hoard queues`");
             }
         }
         match self.cluster.summary.all_served {

@@ -1,11 +1,5 @@
 use super::*;
 
-fn parse(response: &str) -> anyhow::Result<Overview> {
-    super::parse(response, &advice::tests::flags(&["--http", "a:1"]))
-}
-
-const REMINDER: &str = "To run a command of hoard from this text, add: --http a:1";
-
 /// A node's response, with more fields than are shown.
 const RESPONSE: &str = r#"{
   "cluster": "0000000000000000000000000000abcd", "epoch": "1.23",
@@ -79,18 +73,9 @@ fn problems_have_their_level_and_advice_and_stay_text() {
       {"kind": "later", "level": "notice", "text": "a\nb", "affects_ready": false, "affects_node_ready": false}
     ]"#;
     let lines = parse(&RESPONSE.replace(NO_PROBLEMS, problems)).unwrap().render_problems();
-    let first = "critical, not ready: p1 waits\ncritical: p2 waits\n  Start n1.\n    hoard recover --http a:1\n";
-    assert_eq!(lines, format!("{first}warning: a\u{fffd}b\n{REMINDER}\n"));
-}
-
-#[test]
-fn a_node_that_waits_to_join_has_its_reason_unchanged_and_then_the_flags() {
-    let response = r#"{"cluster": null, "name": "a", "node": "1", "problems": [
-      {"kind": "not_member", "level": "critical", "text": "waiting: `hoard recover --ended n1`",
-       "affects_ready": true, "affects_node_ready": true}
-    ]}"#;
-    let error = parse(response).err().unwrap().to_string();
-    assert_eq!(error, format!("this node is waiting: `hoard recover --ended n1`. {REMINDER}"));
+    let first =
+        "critical, not ready: p1 waits\ncritical: p2 waits\n  Start n1.\n    `hoard recover`\n";
+    assert_eq!(lines, format!("{first}warning: a\u{fffd}b\n"));
 }
 
 #[test]
