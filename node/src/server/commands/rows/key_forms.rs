@@ -29,6 +29,8 @@ const LEASE: Duration = Duration::from_millis(500);
 const LEASE_MARGIN: Duration = Duration::from_millis(50);
 /// `HOARD.WRITE` waits for several periods of a worker.
 const WAIT_MAX: Duration = Duration::from_secs(3);
+/// The time for a leader to get the cluster map of this node. A command waits as long for a leader.
+const MAP_WAIT_MAX: Duration = Duration::from_secs(1);
 /// A form is forgotten after this time without a use. No operation takes so long from its check to its bucket.
 const UNUSED_DURATION: Duration = Duration::from_secs(60);
 /// Time after its end for which a lease still covers the commands that arrived during it. Far below [`UNUSED_DURATION`].
@@ -155,7 +157,7 @@ impl BucketReader {
         let mut forms = Forms::One;
         let mut earlier = Vec::new();
         for form in BTreeSet::from_iter(rows.iter().map(|it| it.0)) {
-            for other in self.use_form(database, bucket, form, deadline).await? {
+            for other in self.use_form(database, bucket, form).await? {
                 forms = Forms::Several;
                 for (_, own, operation) in rows.iter().filter(|it| it.0 == form) {
                     let row = own.in_form(other);
@@ -192,11 +194,11 @@ impl BucketReader {
         database: Database,
         bucket: BucketName<'_>,
         form: KeyForm,
-        deadline: Instant,
     ) -> Result<Vec<KeyForm>, Unordered> {
         let known = &self.core.key_forms;
         let id = id(database, bucket, form);
         let record = bucket.with_number(form.bucket());
+        let deadline = Instant::now() + MAP_WAIT_MAX;
         let (others, sent_at) = loop {
             let sent_at = Instant::now();
             if let Some(others) = self.request(record, FormRequest::Use(form)).await {
