@@ -11,13 +11,14 @@ use scatterhoard_node::settings::Config;
 use scatterhoard_node::{ClientListener, Environment, Node, Requirement};
 
 fn config_at(ports: Ports) -> Config {
-    let mut config = Config::default();
-    config.listen = ports.listen();
-    config.any_key = ports.any_key();
-    config.http = ports.http();
-    config.peer = ports.peer();
-    config.contact_timeout = Duration::ZERO;
-    config
+    Config {
+        listen: ports.listen(),
+        any_key: ports.any_key(),
+        http: ports.http(),
+        peer: ports.peer(),
+        contact_timeout: Duration::ZERO,
+        ..Config::default()
+    }
 }
 
 /// Runs a node in this process during the checks.

@@ -20,6 +20,9 @@ use std::process::{Command, ExitCode};
 
 use anyhow::{Context, ensure};
 use clap::{Parser, ValueEnum};
+// Only the benchmarks in benches/ use it, but a dev-dependency cannot be optional.
+#[cfg(feature = "long")]
+use criterion as _;
 use scatterhoard_chaos::net::netns;
 
 use crate::measure::{Pins, Setup};
